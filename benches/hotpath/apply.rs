@@ -169,6 +169,7 @@ fn report(number: u64, position: u64) -> SessionOp {
         update: Box::new(AgentUpdate {
             health: Some(Health {
                 healthy,
+                precedes_offer: false,
                 status: if healthy {
                     "StatusOK"
                 } else {

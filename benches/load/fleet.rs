@@ -339,6 +339,7 @@ fn record(n: u128) -> AgentRecord {
         capabilities: 0xffff,
         health: Some(Health {
             healthy: true,
+            precedes_offer: false,
             status: "StatusOK".into(),
             last_error: "".into(),
             since_ms: 1,

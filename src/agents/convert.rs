@@ -135,6 +135,7 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
 fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) -> Health {
     Health {
         healthy: tree.healthy,
+        precedes_offer: false,
         status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
         last_error: clip(&tree.last_error),
         since_ms: wall_ms,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus};
+use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
 
 /// The minimum interval between updates of fields that affect decisions.
 const DECIDING_INTERVAL_MS: u64 = 5_000;
@@ -31,6 +31,9 @@ struct PendingUpdate {
     /// A failure that a later status has replaced. It is proposed first, so that the fleet records
     /// it.
     failed: Option<ConfigReport>,
+    /// Bad health that was reported before an offer in `update`. It is proposed first, so that a rollout does not
+    /// blame the offer for it.
+    unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
     due_ms: u64,
 }
@@ -66,13 +69,19 @@ impl PendingReports {
         record: Option<&AgentRecord>,
         now_ms: u64,
     ) {
-        let (failed, update) = match self.pending.remove(&uid) {
+        let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
                 self.due.remove(&(earlier.due_ms, uid));
                 let hidden = hidden_failure(&earlier.update, &update);
-                (hidden.or(earlier.failed), merged(earlier.update, update))
+                let unhealthy =
+                    unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
+                (
+                    hidden.or(earlier.failed),
+                    unhealthy,
+                    merged(earlier.update, update),
+                )
             }
-            None => (None, update),
+            None => (None, None, update),
         };
         let last = self.proposed.get(&uid);
         let last_ms = last.map(|last| last.at_ms);
@@ -95,6 +104,7 @@ impl PendingReports {
         }
         let pending = PendingUpdate {
             failed,
+            unhealthy,
             update,
             due_ms,
         };
@@ -130,10 +140,12 @@ impl PendingReports {
 
     /// Takes the agent's next pending update, even if it is not due.
     pub fn take(&mut self, uid: InstanceUid) -> Option<AgentUpdate> {
-        let failed = self.pending.get_mut(&uid)?.failed.take();
+        let pending = self.pending.get_mut(&uid)?;
+        let (failed, unhealthy) = (pending.failed.take(), pending.unhealthy.take());
         *self.in_flight.entry(uid).or_default() += 1;
-        if failed.is_some() {
+        if failed.is_some() || unhealthy.is_some() {
             return Some(AgentUpdate {
+                health: unhealthy.map(|health| *health),
                 config: failed,
                 ..AgentUpdate::default()
             });
@@ -199,6 +211,12 @@ fn hidden_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigRe
     let hidden = failed.status == ConfigStatus::Failed
         && later.config.as_ref().is_some_and(|config| config != failed);
     hidden.then(|| failed.clone())
+}
+
+/// The bad health in `earlier`, if `later` records a new offer.
+fn unhealthy_before_offer(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<Box<Health>> {
+    let health = earlier.health.as_ref().filter(|health| !health.healthy)?;
+    differs(later.sent_hash.as_ref(), earlier.sent_hash.as_ref()).then(|| Box::new(health.clone()))
 }
 
 /// Later values replace earlier ones, field by field.

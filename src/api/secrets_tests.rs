@@ -90,6 +90,7 @@ fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
         AgentUpdate {
             health: Some(Health {
                 healthy: false,
+                precedes_offer: false,
                 status: Arc::from(leaky),
                 last_error: Arc::from(leaky),
                 since_ms: 0,

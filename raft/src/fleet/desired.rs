@@ -62,7 +62,7 @@ impl Fleet {
     /// its [`placement`].
     pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
         let uid = agent.uid;
-        let open = self.open_rollout(group).filter(|open| open.to.hash == hash);
+        let open = self.open_rollout_to(group, hash);
         if open.is_some_and(|open| {
             open.first_batch.binary_search(&uid).is_ok() || open.stage_of(agent).is_some()
         }) {
@@ -79,7 +79,8 @@ impl Fleet {
         let next = assignment.next.as_ref()?;
         let runs_nothing = agent.effective.is_none_or(|body| EMPTY.contains(&body));
         let is_bare = agent.config.reported_hash.is_none() && runs_nothing;
-        let is_offered = has(agent, next) || is_bare && !self.are_offers_stopped(&group.name);
+        let is_offered =
+            agent.config.has_seen(next.hash) || is_bare && !self.are_offers_stopped(&group.name);
         (is_offered && !self.is_next_quarantined(group)).then_some(next)
     }
 
@@ -97,7 +98,7 @@ impl Fleet {
         let reached = next.filter(|next| {
             let is_covered =
                 || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
-            if has(agent, next) {
+            if agent.config.has_seen(next.hash) {
                 self.keeps_sent_version(group) || is_covered()
             } else {
                 !self.are_offers_stopped(&group.name) && is_covered()
@@ -130,13 +131,6 @@ impl RolloutRecord {
             None => placement < opened.threshold || opened.named.contains(&agent.uid),
         })
     }
-}
-
-/// Returns `true` if the agent was sent the version, or reported it.
-fn has(agent: &AgentRecord, version: &VersionRef) -> bool {
-    let config = &agent.config;
-    config.sent_hash == Some(version.hash)
-        || config.reported_hash.as_deref() == Some(&version.hash.0)
 }
 
 /// The position of an agent in the rollout of a version.

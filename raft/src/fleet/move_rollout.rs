@@ -107,9 +107,7 @@ impl Fleet {
         if agents.len() > FIRST_BATCH_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
-        let open = self
-            .open_rollout(group)
-            .filter(|open| open.to.hash == candidate.hash);
+        let open = self.open_rollout_to(group, candidate.hash);
         let open = open.ok_or_else(|| Rejection::StaleRollout(Arc::clone(group)))?;
         if candidate.size == 0 || agents.iter().any(|uid| !open.first_batch.contains(uid)) {
             candidate.opened_at_ms = cx.time_ms;

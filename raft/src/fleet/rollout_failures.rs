@@ -213,9 +213,7 @@ impl Fleet {
         let Some(candidate) = &rollout.candidate else {
             return;
         };
-        let open = self
-            .open_rollout(&group.name)
-            .filter(|open| open.to.hash == candidate.hash);
+        let open = self.open_rollout_to(&group.name, candidate.hash);
         let record = open.map(|open| RolloutRecord {
             gate: Some(gate),
             ..(**open).clone()

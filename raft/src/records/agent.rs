@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Health;
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
@@ -135,21 +136,6 @@ impl Label {
     }
 }
 
-/// A summary of a health report. The complete tree is stored as a body.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Health {
-    /// Whether the agent is healthy.
-    pub healthy: bool,
-    /// The agent's status text, at most 512 bytes.
-    pub status: Arc<str>,
-    /// The agent's error text, at most 512 bytes.
-    pub last_error: Arc<str>,
-    /// Wall time at which the server saw `healthy` change to this value.
-    pub since_ms: u64,
-    /// The hash of the complete health tree.
-    pub body: Option<BodyHash>,
-}
-
 /// The remote configuration status of OpAMP, as stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigStatus {
@@ -177,6 +163,13 @@ pub struct ConfigState {
     pub error: Arc<str>,
     /// The last offer that was written to the agent. It stands in for `reported_hash` if the agent cannot report.
     pub sent_hash: Option<ConfigHash>,
+}
+
+impl ConfigState {
+    /// Returns `true` if this is the configuration that the agent was last sent, or that it reports.
+    pub fn has_seen(&self, hash: ConfigHash) -> bool {
+        self.sent_hash == Some(hash) || self.reported_hash.as_deref() == Some(&hash.0)
+    }
 }
 
 /// A reported remote configuration status.

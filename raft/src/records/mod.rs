@@ -12,6 +12,7 @@ mod dispatch;
 mod downtime;
 mod enrollment;
 mod group;
+mod health;
 mod interner;
 mod join_token;
 mod lease;
@@ -28,7 +29,7 @@ mod token;
 mod variables;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Health, Label,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label,
     PackageAggregate, ReleaseReason, Released, Session, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
@@ -42,6 +43,7 @@ pub use dispatch::{
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, TokenNote};
 pub use group::{Assignment, Group, Pace};
+pub use health::Health;
 pub use interner::StringInterner;
 pub use join_token::JoinToken;
 pub use lease::Lease;

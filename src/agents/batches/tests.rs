@@ -47,6 +47,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     let add_report = |uid, status: &str| {
         let health = Health {
             healthy: true,
+            precedes_offer: false,
             status: status.into(),
             last_error: "".into(),
             since_ms: 0,

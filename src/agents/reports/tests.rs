@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_raft::ids::NodeId;
+use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::records::{ConfigReport, ConfigState, ConfigStatus, Description, Health};
 
 use super::*;
@@ -33,6 +33,7 @@ fn record() -> AgentRecord {
 fn health(healthy: bool, error: &str) -> Health {
     Health {
         healthy,
+        precedes_offer: false,
         status: Arc::from(""),
         last_error: Arc::from(error),
         since_ms: 0,
@@ -203,4 +204,26 @@ fn the_same_components_hash_keeps_the_list() {
     reports.add(UID, components(2, None), Some(&record), 9_000);
     let (_, update) = reports.next_due(20_000).expect("due");
     assert_eq!(update.components, None);
+}
+
+#[test]
+fn bad_health_is_proposed_before_an_offer_only_if_it_was_reported_before() {
+    let unhealthy = health_update(health(false, "disk full"));
+    let offer = AgentUpdate {
+        sent_hash: Some(ConfigHash([1; 32])),
+        ..AgentUpdate::default()
+    };
+    let both = merged(unhealthy.clone(), offer.clone());
+    let proposed = |updates: [&AgentUpdate; 2]| {
+        let mut reports = PendingReports::default();
+        for update in updates {
+            reports.add(UID, update.clone(), Some(&record()), 0);
+        }
+        Vec::from_iter(std::iter::from_fn(|| Some(reports.next_due(0)?.1)))
+    };
+    assert_eq!(
+        proposed([&unhealthy, &offer]),
+        [unhealthy.clone(), both.clone()]
+    );
+    assert_eq!(proposed([&offer, &unhealthy]), [both]);
 }

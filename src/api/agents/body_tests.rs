@@ -61,6 +61,7 @@ async fn health_and_components_come_from_their_bodies() {
     let components = json!({"receivers": {"components": {"otlp": {}}}});
     let health = |body| records::Health {
         healthy: true,
+        precedes_offer: false,
         status: Arc::from("ok"),
         last_error: Arc::from(""),
         since_ms: 0,

@@ -169,6 +169,7 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
     let body = Some(app.store_json(tree));
     let health = Health {
         healthy: false,
+        precedes_offer: false,
         status: "".into(),
         last_error: "".into(),
         since_ms: 0,

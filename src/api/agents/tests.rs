@@ -120,6 +120,7 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
     AgentUpdate {
         health: Some(records::Health {
             healthy: false,
+            precedes_offer: false,
             status: Arc::from("StatusRecoverableError"),
             last_error: Arc::from("GET http://u:hunter2@h failed"),
             since_ms: 0,

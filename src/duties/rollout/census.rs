@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
-use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{
     AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport,
 };
@@ -151,8 +151,11 @@ fn member_progress(
             !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
         });
     let has_failed = has_failed
-        || is_broken && has_seen(record, hash)
-        || arrived_unhealthy(record, open) && is_confirmed(record, hash);
+        || is_broken && record.config.has_seen(hash)
+        || opened
+            .or(open.stages.first())
+            .is_some_and(|stage| is_inconclusive(record, stage.opened_ms))
+            && is_confirmed(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
     let is_earlier = candidate.is_some_and(|candidate| match stage {
         Some(stage) => stage + 1 < open.stages.len(),
@@ -161,7 +164,7 @@ fn member_progress(
     let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     MemberProgress {
         is_connected: session.is_some(),
-        has_seen: has_seen(record, hash),
+        has_seen: record.config.has_seen(hash),
         reports: record.config.reported_hash.as_deref() == Some(&hash.0),
         is_confirmed: is_confirmed(record, hash) && !has_failed && !is_unhealthy,
         has_failed,
@@ -179,9 +182,12 @@ fn status(
 ) -> MemberStatus {
     if candidate.failed.contains(&record.uid) {
         MemberStatus::Failed
-    } else if is_confirmed(record, candidate.hash) && !is_unhealthy {
+    } else if is_confirmed(record, candidate.hash)
+        && !is_unhealthy
+        && !is_inconclusive(record, candidate.opened_ms)
+    {
         MemberStatus::Confirmed
-    } else if session.transport == Transport::Http && !has_seen(record, candidate.hash) {
+    } else if session.transport == Transport::Http && !record.config.has_seen(candidate.hash) {
         MemberStatus::NotPolled
     } else {
         MemberStatus::Waiting
@@ -204,9 +210,10 @@ fn status_of_absent(
     let is_gone = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
     let reason = record.released.map(|released| released.reason);
     let counts = if placement < FIRST_BATCH_THRESHOLD && candidate.base == 0 {
-        has_seen(record, candidate.hash) || matches!(reason, None | Some(ReleaseReason::OwnerDied))
+        record.config.has_seen(candidate.hash)
+            || matches!(reason, None | Some(ReleaseReason::OwnerDied))
     } else {
-        has_seen(record, candidate.hash) && !is_gone
+        record.config.has_seen(candidate.hash) && !is_gone
     };
     if candidate.size == 0 || !counts {
         return None;
@@ -219,8 +226,8 @@ fn status_of_absent(
     })
 }
 
-/// Returns the unhealthy period of an agent that has the version, if it began after its batch or stage was
-/// opened. Earlier problems are not caused by the version.
+/// Returns the unhealthy period of an agent that has the version, if it began after the offer and after its batch
+/// or stage was opened. Earlier problems are not caused by the version.
 fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
@@ -228,33 +235,24 @@ fn unhealthy_period(
     open: Option<&RolloutRecord>,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
-    if open.is_some_and(|open| arrived_unhealthy(record, open)) {
+    if health.precedes_offer {
         return None;
     }
     let stage = open.and_then(|open| open.stages.get(open.stage_of(record)?));
     let opened_ms = stage.map_or(candidate.opened_ms, |stage| stage.counted_since_ms);
     let is_opened = opened_ms > 0 && health.since_ms >= opened_ms;
-    (is_opened && has_seen(record, candidate.hash)).then_some(UnhealthyPeriod {
+    (is_opened && record.config.has_seen(candidate.hash)).then_some(UnhealthyPeriod {
         since_ms: health.since_ms,
         fence: session.fence,
     })
 }
 
-/// Whether an agent first appeared during its stage, was sent the version, and has never been healthy. It neither
-/// counts toward the gate nor confirms the stage.
-fn arrived_unhealthy(record: &AgentRecord, open: &RolloutRecord) -> bool {
+/// Whether an agent became unhealthy between the opening of its batch or stage and its own offer. It neither counts
+/// toward the gate nor confirms the version.
+fn is_inconclusive(record: &AgentRecord, opened_ms: u64) -> bool {
     let health = record.health.as_ref();
-    health.is_some_and(|health| !health.healthy && health.since_ms == record.first_seen_ms)
-        && record.config.sent_hash == Some(open.to.hash)
-        && open
-            .stages
-            .get(open.stage_of(record).unwrap_or(0))
-            .is_some_and(|stage| record.first_seen_ms >= stage.opened_ms)
-}
-
-/// Whether the agent was sent the version or reports it.
-fn has_seen(record: &AgentRecord, hash: ConfigHash) -> bool {
-    record.config.sent_hash == Some(hash) || record.config.reported_hash.as_deref() == Some(&hash.0)
+    opened_ms > 0
+        && health.is_some_and(|health| health.precedes_offer && health.since_ms >= opened_ms)
 }
 
 fn is_stale(record: &AgentRecord, candidate: &Candidate) -> bool {

@@ -172,8 +172,9 @@ async fn advance_group(
     let rollout = fleet.rollout(name)?;
     let candidate = rollout.candidate.as_ref()?;
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let open = fleet.open_rollout(name).map(|open| &**open);
-    let open = open.filter(|open| open.to.hash == candidate.hash);
+    let open = fleet
+        .open_rollout_to(name, candidate.hash)
+        .map(|open| &**open);
     let since_ms = candidate.opened_at_ms.max(watched_since_ms);
     let ends_ms = since_ms.saturating_add(timeout_ms);
     let is_counting = candidate

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
-use ampora_raft::records::{FleetMeta, LogProgress, MemberNote};
+use ampora_raft::records::{FleetMeta, Health, LogProgress, MemberNote};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::backup::{Header, Reader, Writer};
 
@@ -14,8 +14,8 @@ const FILE: &str = "backup.txt";
 
 #[test]
 fn the_backup_format_is_unchanged() {
-    assert_eq!(FEATURE_LEVEL, 4, "add a sample of the new level");
-    let names = ["whole", "level_2", "level_3", "level_4"];
+    assert_eq!(FEATURE_LEVEL, 5, "add a sample of the new level");
+    let names = ["whole", "level_2", "level_3", "level_4", "level_5"];
     for (name, level) in names.into_iter().zip(1..) {
         check_backup(name, level);
     }
@@ -55,6 +55,15 @@ fn check_backup(name: &str, feature_level: u16) {
             confirmed: vec![(NodeId(2), 300)],
         };
         rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
+    }
+    if feature_level > 4 {
+        let mut agent = super::rows::agents().remove(0);
+        agent.health = Some(Health {
+            healthy: false,
+            precedes_offer: true,
+            ..proposals::health()
+        });
+        rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     }
     let (mut writer, mut bytes) = Writer::begin(&header).expect("small");
     for (key, row) in &rows {

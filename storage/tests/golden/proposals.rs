@@ -175,6 +175,7 @@ pub(crate) fn description() -> Arc<Description> {
 pub(crate) fn health() -> Health {
     Health {
         healthy: true,
+        precedes_offer: false,
         status: "fine".into(),
         last_error: "none".into(),
         since_ms: 1_700_000_000_000,

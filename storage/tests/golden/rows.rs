@@ -125,7 +125,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
     }
 }
 
-fn agents() -> Vec<AgentRecord> {
+pub(crate) fn agents() -> Vec<AgentRecord> {
     let session = |transport| Session {
         node: NodeId(1),
         epoch: Epoch(2),

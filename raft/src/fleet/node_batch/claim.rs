@@ -59,13 +59,13 @@ impl Fleet {
         let first_report = first_report.filter(|_| !agent.is_described());
         let mut described =
             first_report.and_then(|first_report| describe(&agent, owner, first_report, cx.wall_ms));
-        // Enrollment creates the record before the claim. Gates recognize an agent that arrived unhealthy by this time.
+        // At this level only, the time marked agents that arrived unhealthy. Replayed entries must give the same state.
         if let Some(health) = described
             .as_mut()
             .and_then(|described| described.health.as_mut())
             && !health.healthy
             && agent.health.is_none()
-            && self.meta.feature_level >= SAFETY_LEVEL
+            && self.meta.feature_level == SAFETY_LEVEL
         {
             health.since_ms = agent.first_seen_ms;
         }

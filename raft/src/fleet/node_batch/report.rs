@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
 use super::super::rollout_failures::{ReportedFailure, to_config_hash};
 use super::super::sizes::record_bytes;
+use super::super::{Fleet, SCALE_LEVEL};
 use super::Owner;
 use crate::effect::Effect;
 use crate::ids::InstanceUid;
@@ -28,6 +28,14 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**known).clone();
+        if self.meta.feature_level >= SCALE_LEVEL
+            && update
+                .sent_hash
+                .is_some_and(|hash| !known.config.has_seen(hash))
+            && let Some(health) = &mut agent.health
+        {
+            health.precedes_offer = !health.healthy;
+        }
         take_update(&mut agent, update, cx.wall_ms);
         agent.home = owner.node;
         if agent == **known {
@@ -96,12 +104,10 @@ pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms
 
 /// `since_ms` is the time of the entry in which `healthy` last changed.
 fn merge_health(known: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
-    let since_ms = match known {
-        Some(known) if known.healthy == reported.healthy => known.since_ms,
-        Some(_) | None => wall_ms,
-    };
+    let continued = known.filter(|known| known.healthy == reported.healthy);
     Health {
-        since_ms,
+        since_ms: continued.map_or(wall_ms, |known| known.since_ms),
+        precedes_offer: continued.is_some_and(|known| known.precedes_offer),
         ..reported.clone()
     }
 }

@@ -29,8 +29,7 @@ impl Fleet {
         group: &str,
         failure: &CountedFailure<'_>,
     ) {
-        let open = self.open_rollout(group);
-        let Some(open) = open.filter(|open| open.to.hash == failure.hash) else {
+        let Some(open) = self.open_rollout_to(group, failure.hash) else {
             return;
         };
         let mut record = (**open).clone();

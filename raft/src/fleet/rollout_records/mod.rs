@@ -57,6 +57,11 @@ impl Fleet {
         self.rollout_records.get(id)
     }
 
+    /// Returns the open rollout of a group if it rolls out this version.
+    pub fn open_rollout_to(&self, group: &str, hash: ConfigHash) -> Option<&Arc<RolloutRecord>> {
+        self.open_rollout(group).filter(|open| open.to.hash == hash)
+    }
+
     /// The open rollouts of all groups, sorted by name.
     pub fn open_rollouts(&self) -> impl Iterator<Item = &Arc<RolloutRecord>> {
         let open = (&self.derived.open_rollouts).into_iter();
@@ -65,11 +70,8 @@ impl Fleet {
 
     /// Returns the open rollout of a group if it rolls out this version with a staged plan.
     pub fn staged_rollout(&self, group: &str, hash: ConfigHash) -> Option<&Arc<RolloutRecord>> {
-        self.open_rollout(group).filter(|open| {
-            open.to.hash == hash
-                && open.staged_plan().is_some()
-                && open.state != RolloutState::RollingBack
-        })
+        self.open_rollout_to(group, hash)
+            .filter(|open| open.staged_plan().is_some() && open.state != RolloutState::RollingBack)
     }
 
     /// Returns `true` if the group's rollout is paused, or its schedule allows no offers.
@@ -225,8 +227,7 @@ impl Fleet {
         hash: ConfigHash,
         reason: &str,
     ) -> bool {
-        let open = self.open_rollout(&group.name);
-        let Some(open) = open.filter(|open| open.to.hash == hash).cloned() else {
+        let Some(open) = self.open_rollout_to(&group.name, hash).cloned() else {
             return false;
         };
         let assignment = group.assignment.as_ref();

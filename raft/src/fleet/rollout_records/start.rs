@@ -27,10 +27,8 @@ impl Fleet {
             .as_ref()
             .and_then(|assignment| assignment.settled.clone());
         self.check_start(&known, from.as_ref(), &to, given.replaces)?;
-        let inherits_offers = self.open_rollout(name).is_some_and(|open| {
-            open.to.hash == to.hash
-                && open.state != RolloutState::RollingBack
-                && self.may_have_offered(open)
+        let inherits_offers = self.open_rollout_to(name, to.hash).is_some_and(|open| {
+            open.state != RolloutState::RollingBack && self.may_have_offered(open)
         });
 
         // The new rollout inherits neither the threshold nor the failures of one that it replaces.

@@ -123,6 +123,7 @@ impl Restart {
     fn set_health(&mut self, n: u64, healthy: bool) {
         let health = Some(Health {
             healthy,
+            precedes_offer: false,
             status: "".into(),
             last_error: "".into(),
             since_ms: 0,

@@ -68,6 +68,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
         healthy,
+        precedes_offer: false,
         last_error: status.clone(),
         status,
         since_ms: 7,

@@ -55,6 +55,7 @@ pub(super) fn report_config_status(log: &mut Log, n: u64, version: u8, status: C
 fn send_health(log: &mut Log, n: u64, healthy: bool) {
     let health = Health {
         healthy,
+        precedes_offer: false,
         status: "".into(),
         last_error: "exited".into(),
         since_ms: 0,

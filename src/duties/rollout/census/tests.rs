@@ -2,7 +2,7 @@
 
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_REMOTE_CONFIG};
 use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::ids::NodeId;
+use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{
     Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode,
@@ -190,6 +190,7 @@ fn health(healthy: bool) -> AgentUpdate {
     AgentUpdate {
         health: Some(Health {
             healthy,
+            precedes_offer: false,
             status: "".into(),
             last_error: "".into(),
             since_ms: 0,
@@ -217,6 +218,26 @@ async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
         (stage.newly_unhealthy, stage.outstanding, stage.running),
         (2, 2, 0)
     );
+}
+
+#[tokio::test]
+async fn bad_health_counts_only_if_it_began_after_the_offer() {
+    let mut scene = Scene::new();
+    scene.connect(1, "canary", true);
+    scene.connect(2, "canary", true);
+    scene.open_stage();
+    scene.batch(SessionOp::Report {
+        uid: InstanceUid::from_u128(1),
+        update: Box::new(health(false)),
+    });
+    // A repeated offer does not excuse the second agent.
+    for number in [1, 2, 2] {
+        scene.run_version(number, false);
+    }
+    let census = scene.census().await;
+    let unhealthy = census.unhealthy.iter().map(|(uid, _)| uid.as_u128());
+    assert_eq!(Vec::from_iter(unhealthy), [2]);
+    assert_eq!(census.staged.stages[0].running, 0);
 }
 
 #[tokio::test]
