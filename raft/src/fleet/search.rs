@@ -17,7 +17,8 @@ use crate::selector::{Expr, Field, Key, Selector, Term, Test};
 #[derive(Debug)]
 pub struct Search<'a> {
     fleet: &'a Fleet,
-    selector: Option<&'a Selector>,
+    /// An agent must match one of these; `None` for all agents.
+    selectors: Option<Vec<&'a Selector>>,
     plan: Option<SearchPlan>,
 }
 
@@ -45,13 +46,23 @@ impl Fleet {
     pub fn search<'a>(&'a self, selector: Option<&'a Selector>) -> Search<'a> {
         Search {
             fleet: self,
-            selector,
+            selectors: selector.map(|selector| vec![selector]),
             plan: selector.and_then(|selector| SearchPlan::of(selector.expr())),
         }
     }
-}
 
-impl Fleet {
+    /// Searches for agents that match at least one of the selectors.
+    pub fn search_any<'a>(&'a self, selectors: Vec<&'a Selector>) -> Search<'a> {
+        let plans = selectors
+            .iter()
+            .map(|selector| SearchPlan::of(selector.expr()));
+        Search {
+            fleet: self,
+            plan: plans.collect::<Option<_>>().map(SearchPlan::Any),
+            selectors: Some(selectors),
+        }
+    }
+
     /// Iterates over the agents with this name, sorted by uid.
     pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
         let posting = field_posting(Field::Name, name);
@@ -78,8 +89,9 @@ impl<'a> Search<'a> {
     }
 
     fn is_match(&self, record: &AgentRecord) -> bool {
-        self.selector
-            .is_none_or(|selector| selector.matches(record))
+        self.selectors
+            .as_ref()
+            .is_none_or(|selectors| selectors.iter().any(|selector| selector.matches(record)))
     }
 
     fn scan_all(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {

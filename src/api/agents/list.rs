@@ -20,7 +20,7 @@ use crate::api::backend::View;
 use crate::api::extract::{QueryParams, ReadRequest};
 use crate::api::paging::{ListKind, PageRequest, take};
 use crate::api::problem::Problem;
-use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::live::index::{AgentIndex, IndexedAgent, Trigrams};
 use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
 use crate::live::row::AgentRow;
 use crate::live::state::AgentState;
@@ -132,6 +132,8 @@ struct Criteria {
     selector: Option<Selector>,
     /// In lower case.
     text: Option<String>,
+    /// The trigrams of `text`.
+    trigrams: Trigrams,
     state: Option<AgentState>,
     group: Option<String>,
 }
@@ -156,16 +158,20 @@ impl Criteria {
                 .find(|state| state.as_str() == name);
             state.ok_or_else(|| invalid("state", "is connected, stale or disconnected"))
         });
+        let text = query
+            .q
+            .as_deref()
+            .filter(|q| !q.is_empty())
+            .map(str::to_lowercase);
+        let mut trigrams = Trigrams::default();
+        trigrams.add(text.as_deref().unwrap_or_default());
         Ok(Self {
             role,
             filter,
             uids: query.uids.as_deref().map(parse_uids).transpose()?,
             selector,
-            text: query
-                .q
-                .as_deref()
-                .filter(|q| !q.is_empty())
-                .map(str::to_lowercase),
+            text,
+            trigrams,
             state: state.transpose()?,
             group: query.group.clone(),
         })
@@ -193,7 +199,8 @@ impl Criteria {
             ];
             texts.iter().any(|text| contains_ignoring_case(text, part))
         };
-        self.state.is_none_or(|state| agent.state == state)
+        agent.trigrams.may_contain(&self.trigrams)
+            && self.state.is_none_or(|state| agent.state == state)
             && self
                 .group
                 .as_deref()

@@ -22,20 +22,20 @@ pub(super) struct Impact {
 impl Impact {
     pub(super) async fn between(before: &Fleet, after: &Fleet) -> Impact {
         let mut impact = Impact::default();
-        let mut scan = AgentScan::default();
-        while let Some(agents) = scan.next(after).await {
+        let mut scan = AgentScan::of_change(before, after, None);
+        while let Some(agents) = scan.next().await {
             for record in agents {
-                let Some(to) = after.group_of(&record).map(|group| &group.name) else {
+                let Some(to) = after.group_of(record).map(|group| &group.name) else {
                     continue;
                 };
-                if let Some(from) = before.group_of(&record).filter(|from| from.name != *to) {
+                if let Some(from) = before.group_of(record).filter(|from| from.name != *to) {
                     let targets = impact.moves.entry(Arc::clone(&from.name)).or_default();
                     targets.insert(Arc::clone(to));
                 }
-                if !changes(before, after, &record) {
+                if !changes(before, after, record) {
                     continue;
                 }
-                if before.session_valid(&record) {
+                if before.session_valid(record) {
                     *impact.affected.entry(Arc::clone(to)).or_default() += 1;
                 } else {
                     impact.disconnected += 1;

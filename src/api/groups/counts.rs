@@ -7,7 +7,7 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
 
-use crate::api::agents::STRIDE;
+use super::scan::AgentScan;
 use crate::api::backend::View;
 use crate::live::index::AgentIndex;
 use crate::view::confirmed::{accepts, is_confirmed, running};
@@ -99,12 +99,10 @@ pub(crate) fn of_groups(
 
 /// Returns the counts of one group and its overlap with others. Visits only matching agents.
 pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, TakenBy) {
-    let search = view.fleet.search(Some(&group.selector));
-    let (mut numbers, mut taken_by, mut after) =
-        (MemberCounts::default(), TakenBy::default(), None);
-    loop {
-        let stride = search.stride(after, STRIDE);
-        for record in stride.agents {
+    let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
+    let (mut numbers, mut taken_by) = (MemberCounts::default(), TakenBy::default());
+    while let Some(agents) = scan.next().await {
+        for record in agents {
             let desired = view.fleet.desired(record);
             if desired
                 .group
@@ -115,12 +113,8 @@ pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, Taken
             }
             taken_by.add(&group.name, &desired);
         }
-        match stride.next {
-            Some(next) => after = Some(next),
-            None => return (numbers, taken_by),
-        }
-        tokio::task::yield_now().await;
     }
+    (numbers, taken_by)
 }
 
 impl MemberCounts {
@@ -213,13 +207,13 @@ pub(crate) struct AffectedAgents {
 /// Compares two states of the fleet and returns the agents that would eventually change.
 pub(crate) async fn change(before: &Fleet, after: &Fleet) -> AffectedAgents {
     let mut change = AffectedAgents::default();
-    let mut walk = AgentScan::default();
-    while let Some(agents) = walk.next(after).await {
+    let mut scan = AgentScan::of_change(before, after, None);
+    while let Some(agents) = scan.next().await {
         for record in agents {
-            if !changes(before, after, &record) {
+            if !changes(before, after, record) {
                 continue;
             }
-            if !before.session_valid(&record) {
+            if !before.session_valid(record) {
                 change.disconnected += 1;
                 continue;
             }
@@ -253,27 +247,4 @@ pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bo
     let is_turned =
         wants(&previous).is_some_and(|hash| hash != end) && wants(&current) == Some(end);
     (!is_same || is_turned) && !is_confirmed(record, end)
-}
-
-/// A scan over all agents that yields to the runtime between chunks.
-#[derive(Default)]
-pub(crate) struct AgentScan {
-    after: Option<InstanceUid>,
-    done: bool,
-}
-
-impl AgentScan {
-    pub(crate) async fn next(&mut self, fleet: &Fleet) -> Option<Vec<Arc<AgentRecord>>> {
-        if self.done {
-            return None;
-        }
-        if self.after.is_some() {
-            tokio::task::yield_now().await;
-        }
-        let stride: Vec<Arc<AgentRecord>> =
-            fleet.agents(self.after).take(STRIDE).cloned().collect();
-        self.after = stride.last().map(|record| record.uid);
-        self.done = stride.len() < STRIDE;
-        Some(stride)
-    }
 }

@@ -7,6 +7,7 @@ mod preview;
 pub(super) mod render;
 mod response;
 mod rollback;
+mod scan;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -25,10 +26,11 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::counts::{AgentScan, changes, of_groups};
+pub(crate) use self::counts::{changes, of_groups};
 pub(crate) use self::preview::preview;
 pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange, pace_name};
 pub(crate) use self::rollback::{lift, revert};
+pub(crate) use self::scan::AgentScan;
 pub(crate) use self::spec::operations;
 
 use self::dry_run::{ChangeQuery, DryRun};

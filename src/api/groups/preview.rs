@@ -14,9 +14,10 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::counts::{AgentScan, TakenBy, changes, is_outdated};
+use super::counts::{TakenBy, changes, is_outdated};
 use super::render::GroupChange;
 use super::response::{GroupAgents, GroupVersion};
+use super::scan::AgentScan;
 use super::{dry_run, warnings};
 use crate::api::Api;
 use crate::api::agents::filter::parse_group_selector;
@@ -203,16 +204,17 @@ pub(crate) async fn preview(
     let (mut matched, mut count, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();
     let (mut last, mut more) = (None, false);
-    let (mut walk, mut taken) = (AgentScan::default(), TakenBy::default());
+    let mut scan = AgentScan::of_change(&both.before, &both.after, Some(&name));
+    let mut taken = TakenBy::default();
     let group = both.after.group(&name);
-    while let Some(agents) = walk.next(&both.after).await {
+    while let Some(agents) = scan.next().await {
         for record in agents {
-            let class = both.classify(&record);
-            if !class.0 && group.is_some_and(|group| group.selector.matches(&record)) {
-                taken.add(&name, &both.after.desired(&record));
+            let class = both.classify(record);
+            if !class.0 && group.is_some_and(|group| group.selector.matches(record)) {
+                taken.add(&name, &both.after.desired(record));
             }
             matched += usize::from(class.0);
-            let is_connected = both.before.session_valid(&record);
+            let is_connected = both.before.session_valid(record);
             count += usize::from(class.1 && is_connected);
             disconnected += usize::from(class.1 && !is_connected);
             let is_listed = (class.0 || class.1) && after.is_none_or(|after| record.uid > after);
@@ -220,7 +222,7 @@ pub(crate) async fn preview(
                 continue;
             }
             if items.len() < page.limit {
-                items.push(both.item(&record, class));
+                items.push(both.item(record, class));
                 last = Some(record.uid);
             } else {
                 more = true;
@@ -274,13 +276,13 @@ async fn compare(
         variables: None,
     };
     let prepared = change.prepare(api, &view.fleet, &BTreeMap::new()).await?;
-    let dry_run = dry_run::run(api, view, origin, &prepared.proposal).await?;
-    if !matches!(dry_run.outcome, Outcome::Group { .. }) {
-        return Err(outcome_error(dry_run.outcome));
+    let (after, outcome) = dry_run::apply_to_copy(api, view, origin, &prepared.proposal)?;
+    if !matches!(outcome, Outcome::Group { .. }) {
+        return Err(outcome_error(outcome));
     }
     Ok(FleetComparison {
         before: view.fleet.clone(),
-        after: dry_run.view.fleet,
+        after: after.fleet,
         name: Arc::clone(name),
         is_change: true,
     })

@@ -146,15 +146,12 @@ pub(super) async fn require_members(
 
 /// Visits the members of a group that accept remote configuration.
 async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
-    let mut scan = AgentScan::default();
-    while let Some(agents) = scan.next(fleet).await {
+    let selector = fleet.group(group).map(|group| &group.selector);
+    let mut scan = AgentScan::new(fleet.search(selector));
+    while let Some(agents) = scan.next().await {
         for agent in agents {
-            if accepts(&agent)
-                && fleet
-                    .group_of(&agent)
-                    .is_some_and(|own| *own.name == *group)
-            {
-                visit(&agent);
+            if accepts(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
+                visit(agent);
             }
         }
     }

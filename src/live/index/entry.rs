@@ -6,7 +6,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
 
-use super::AgentIndex;
+use super::{AgentIndex, Trigrams};
 use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
 
 /// An agent with everything that is derived from the rest of the fleet.
@@ -16,6 +16,10 @@ pub(crate) struct IndexedAgent {
     pub(crate) record: Arc<AgentRecord>,
     /// The record without secrets in its description, labels and errors. Shares `record` if that has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
+    /// The name in `record`. Reading it here saves a sort by name two cache misses for each agent.
+    name: Arc<str>,
+    /// The trigrams of the texts that any role can search.
+    pub(crate) trigrams: Trigrams,
     pub(crate) state: AgentState,
     pub(crate) condition: Condition,
     pub(crate) config: ConfigCondition,
@@ -42,6 +46,13 @@ impl IndexedAgent {
         Self {
             uid: record.uid,
             record: Arc::clone(record),
+            name: Arc::clone(&record.description.name),
+            // The duration of a viewer's search must not depend on a secret.
+            trigrams: if redacted.description == record.description {
+                Trigrams::of_agent(record)
+            } else {
+                Trigrams::ALL
+            },
             redacted,
             state,
             condition: Condition::of(record, state),
@@ -64,6 +75,16 @@ impl IndexedAgent {
             &self.record
         } else {
             &self.redacted
+        }
+    }
+
+    /// The name that a role may see.
+    pub(crate) fn name(&self, role: Role) -> &str {
+        let visible = self.visible_to(role);
+        if std::ptr::eq(visible, &*self.record) {
+            &self.name
+        } else {
+            &visible.description.name
         }
     }
 

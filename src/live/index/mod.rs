@@ -6,6 +6,7 @@
 mod entry;
 mod problems;
 mod redaction;
+mod trigrams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -20,6 +21,7 @@ pub(crate) use self::entry::IndexedAgent;
 use self::problems::Problems;
 pub(crate) use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
+pub(crate) use self::trigrams::Trigrams;
 use super::state::{Condition, ConfigCondition, StateContext};
 
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.

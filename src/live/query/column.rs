@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ampora_raft::records::Role;
-use ampora_raft::selector::Key;
+use ampora_raft::selector::{Field, Key};
 
 use crate::live::index::IndexedAgent;
 
@@ -60,6 +60,7 @@ impl Column {
             Self::Rollout => agent.rollout?.to_string().into(),
             Self::Error => Cow::Borrowed(agent.error()?),
             Self::Text => return None,
+            Self::Attribute(Key::Field(Field::Name)) => agent.name(role).into(),
             Self::Attribute(key) => key.value(agent.visible_to(role))??.into(),
         })
     }

@@ -8,7 +8,7 @@ use ampora_raft::records::Role;
 use ampora_raft::selector::{Expr, Key, Selector, Term, Test};
 
 use super::{Column, contains_ignoring_case};
-use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::live::index::{AgentIndex, IndexedAgent, Trigrams};
 use crate::live::state::{AgentState, Condition, ConfigCondition};
 use crate::view::redact;
 
@@ -23,6 +23,8 @@ const CANDIDATES_STEP: usize = 128;
 pub(crate) struct AgentFilter {
     /// All of these must hold. Values of `text` are in lower case.
     conditions: Vec<Expr>,
+    /// The trigrams of the texts that every match contains.
+    trigrams: Trigrams,
     pub(super) role: Role,
 }
 
@@ -31,6 +33,7 @@ impl AgentFilter {
     pub(crate) fn all(role: Role) -> Self {
         Self {
             conditions: Vec::new(),
+            trigrams: Trigrams::default(),
             role,
         }
     }
@@ -59,6 +62,14 @@ impl AgentFilter {
     }
 
     fn push(&mut self, expr: Expr) {
+        if let Expr::Term(Term {
+            key,
+            test: Test::Is(text),
+        }) = &expr
+            && Column::of(key) == Column::Text
+        {
+            self.trigrams.add(text);
+        }
         match expr {
             Expr::Everyone => {}
             Expr::And(children) => children.into_iter().for_each(|child| self.push(child)),
@@ -71,9 +82,11 @@ impl AgentFilter {
     }
 
     pub(crate) fn matches(&self, agent: &IndexedAgent) -> bool {
-        self.conditions
-            .iter()
-            .all(|expr| expr.holds(&|term| self.test(term, agent)))
+        agent.trigrams.may_contain(&self.trigrams)
+            && self
+                .conditions
+                .iter()
+                .all(|expr| expr.holds(&|term| self.test(term, agent)))
     }
 
     /// Removes the conditions that concern only this column, and returns them.
@@ -85,6 +98,11 @@ impl AgentFilter {
         };
         Self {
             conditions: self.conditions.extract_if(.., is_own).collect(),
+            trigrams: if *column == Column::Text {
+                std::mem::take(&mut self.trigrams)
+            } else {
+                Trigrams::default()
+            },
             role: self.role,
         }
     }

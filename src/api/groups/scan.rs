@@ -1,0 +1,64 @@
+//! Visits the agents that a group or a change concerns, and yields to the runtime between chunks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::fleet::{Fleet, Search};
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::AgentRecord;
+
+use crate::api::agents::STRIDE;
+
+/// With more selectors than this, visiting every agent is cheaper than merging their lists in the search index.
+const SELECTORS_MAX: usize = 8;
+
+/// A scan over agents, in UID order.
+pub(crate) struct AgentScan<'a> {
+    search: Search<'a>,
+    after: Option<InstanceUid>,
+    is_done: bool,
+}
+
+impl<'a> AgentScan<'a> {
+    pub(crate) fn new(search: Search<'a>) -> Self {
+        Self {
+            search,
+            after: None,
+            is_done: false,
+        }
+    }
+
+    /// Covers at least the agents whose group or version differs between two states, and those that match `group`.
+    pub(crate) fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
+        let rollouts = after.changed_rollouts(before).into_iter();
+        let names: BTreeSet<_> = rollouts
+            .filter_map(|id| after.rollout_record(id))
+            .map(|rollout| Arc::clone(&rollout.group))
+            .chain(after.changed_groups(before))
+            .chain(group.cloned())
+            .collect();
+        let groups = names
+            .iter()
+            .flat_map(|name| [before.group(name), after.group(name)]);
+        let mut selectors: Vec<_> = groups.flatten().map(|group| &group.selector).collect();
+        selectors.dedup();
+        if selectors.len() <= SELECTORS_MAX && after.changed_agents(before).is_empty() {
+            Self::new(after.search_any(selectors))
+        } else {
+            Self::new(after.search(None))
+        }
+    }
+
+    /// Returns the next chunk, which may be empty, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Option<Vec<&'a Arc<AgentRecord>>> {
+        if self.is_done {
+            return None;
+        }
+        if self.after.is_some() {
+            tokio::task::yield_now().await;
+        }
+        let step = self.search.stride(self.after, STRIDE);
+        (self.after, self.is_done) = (step.next, step.next.is_none());
+        Some(step.agents)
+    }
+}
