@@ -32,6 +32,7 @@ prefix() {
 	"$binary" completions fish | put "$1/share/fish/vendor_completions.d/ampora.fish"
 	gzip -9n <CHANGELOG.md | put "$1/share/doc/ampora/changelog.gz"
 	put "$1/share/doc/ampora/copyright" <LICENSE
+	gzip -9n <"$work/licenses" | put "$1/share/doc/ampora/third-party-licenses.gz"
 	put "$1/share/doc/ampora/sbom.cdx.json" <"$out/$name.cdx.json"
 	install -D -m 644 -t "$1/share/ampora" deploy/prometheus/ampora-rules.yml deploy/grafana/ampora.json
 }
@@ -71,6 +72,7 @@ package() {
 }
 
 node "$here/sbom.mjs" "$version" >"$out/$name.cdx.json"
+node "$here/licenses.mjs" "$out/$name.cdx.json" >"$work/licenses"
 archive
 package
 cd "$out"

@@ -33,6 +33,7 @@ contains "$(booted ps -o user= "$first")" '^ampora$'
 booted ampora groups put kept --selector a=b
 booted systemctl reload ampora
 contains "$(zcat "$root/usr/share/man/man1/ampora.1.gz")" '^\.TH ampora'
+contains "$(zcat "$root/usr/share/doc/ampora/third-party-licenses.gz")" 'Tokio Contributors' '^react '
 booted bash -c '. /usr/share/bash-completion/completions/ampora && complete -p ampora'
 
 echo "== upgrade"
