@@ -12,9 +12,11 @@ FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. The others keep a core busy.
-INTEROP := interop:: --test-threads 4
-# System tests that `nightly` runs and `test` leaves out.
-NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis::
+INTEROP := interop:: --test-threads 6
+# System tests that `nightly` runs and `test` leaves out. docs/testing.md says what only they catch.
+NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: \
+	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
+	a_supervisor_connects_by_https history::outages::frozen history::outages::locked
 
 verify: lock fmt clippy doc tidy policy
 
@@ -127,7 +129,7 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
-	cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS)
+	AMPORA_KILLS=100 cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS) crash::kills::
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
@@ -165,8 +167,10 @@ setup-%:
 try: setup-build
 	cargo run --locked -- demo
 
+DIST_BYTES_MAX ?= 21500000
 dist: setup-dist
 	AMPORA_DASHBOARD=require cargo build --locked --profile dist
+	@[ "$$(wc -c <$(TARGET)/dist/ampora)" -le $(DIST_BYTES_MAX) ] || { echo "the binary exceeds $(DIST_BYTES_MAX) bytes" >&2 && exit 1; }
 	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
 
 # The chart, the alerts, the packages and the set-up of a bare machine: some minutes, as root, on Debian.

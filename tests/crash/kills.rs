@@ -1,4 +1,4 @@
-//! Kills the process a hundred times.
+//! Kills the process repeatedly under load.
 //!
 //! Everything that was acknowledged must exist unchanged, and the next start must work without help.
 //!
@@ -49,9 +49,9 @@ async fn load_and_kill(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_kills_lose_nothing() {
+async fn repeated_kills_lose_nothing() {
     let seed = number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    let kills = usize::try_from(number("AMPORA_KILLS").unwrap_or(100)).expect("small");
+    let kills = usize::try_from(number("AMPORA_KILLS").unwrap_or(20)).expect("small");
     println!("AMPORA_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a directory");
