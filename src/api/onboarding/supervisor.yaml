@@ -9,6 +9,8 @@ capabilities:
   # reports_remote_config: true
 agent:
   executable: /usr/bin/otelcol-contrib
+  # Keeps the pipelines of an existing collector; `ampora agents adopt` can then take them over:
+  # config_files: [/etc/otelcol-contrib/config.yaml]
   description:
     non_identifying_attributes: {{labels}}
 storage:

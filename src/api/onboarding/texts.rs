@@ -57,6 +57,10 @@ impl Kind {
                     SUPERVISOR,
                 ),
                 (
+                    "If a collector already runs here, uncomment config_files and stop that collector",
+                    "systemctl disable --now otelcol-contrib",
+                ),
+                (
                     "Start the supervisor",
                     "opampsupervisor --config supervisor.yaml",
                 ),
