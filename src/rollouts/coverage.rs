@@ -83,10 +83,10 @@ impl Coverage {
     }
 }
 
-/// Lowers a threshold toward its percentage of all placements. Returns it with the added agents above it.
+/// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents above it.
 ///
-/// In a small group the placement of the last added agent can be anywhere, and would cover that share of all agents
-/// that arrive later.
+/// In a small group the placement of the last added agent can be anywhere, so a threshold there could cover any share
+/// of the agents that arrive later.
 pub(crate) fn tighten(
     percent: u32,
     threshold: u64,

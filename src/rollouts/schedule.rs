@@ -13,9 +13,9 @@ const SEARCHED_DAYS: usize = 17;
 /// Whether a plan allows offers. Times are wall times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
-    /// It does, until its window closes, if it has one.
+    /// Offers are allowed until the change window closes; `None` without a window.
     Open { until_ms: Option<u64> },
-    /// It does not before this time, which is `u64::MAX` if the window cannot be evaluated.
+    /// Offers are held back until this time, which is `u64::MAX` if the window cannot be evaluated.
     Closed { until_ms: u64 },
 }
 
@@ -66,7 +66,7 @@ fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
     let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
     let yesterday = zone.to_datetime(now).date().yesterday().ok()?;
-    // A local time that is skipped moves forward with the clocks. One that is repeated means the first.
+    // A local time that is skipped moves forward with the clocks. A repeated time means its first occurrence.
     let instant = |day: Date, minute: u16| {
         let local = day
             .at(0, 0, 0, 0)

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A node and its agents.
 pub(crate) struct Fleet {
     node: Option<Node>,
-    crowd: SimulatedFleet,
+    simulated: SimulatedFleet,
     client: Client,
     home: tempfile::TempDir,
 }
@@ -31,10 +31,10 @@ impl Fleet {
     pub(crate) async fn start(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
         let home = tempfile::tempdir().expect("a directory");
         let node = start_in(home.path(), args);
-        let crowd = crowd(&node, agents, profile).await;
+        let simulated = connect_agents(&node, agents, profile).await;
         let fleet = Fleet {
             node: Some(node),
-            crowd,
+            simulated,
             client: Client::new(),
             home,
         };
@@ -86,7 +86,7 @@ impl Fleet {
         if let Some(body) = body {
             request = request.json(body);
         }
-        whole(request.send().await.expect("an answer")).await
+        success_json(request.send().await.expect("an answer")).await
     }
 
     async fn agents(&self) -> usize {
@@ -103,8 +103,8 @@ impl Fleet {
         let request = request
             .header("content-type", "text/yaml")
             .body(body.to_owned());
-        let made = whole(request.send().await.expect("an answer")).await;
-        json!({"name": "edge", "version": made["version"], "hash": made["hash"]})
+        let created = success_json(request.send().await.expect("an answer")).await;
+        json!({"name": "edge", "version": created["version"], "hash": created["hash"]})
     }
 
     /// Changes the group.
@@ -113,18 +113,18 @@ impl Fleet {
     }
 
     /// Returns the result of a dry run of a change.
-    pub(crate) async fn try_put(&self, body: &Value) -> Value {
+    pub(crate) async fn dry_run_put(&self, body: &Value) -> Value {
         self.request(Method::PUT, "/groups/all?dry_run=true", Some(body))
             .await
     }
 
     /// Stops all agents and starts only the first ones again. The records of the others remain.
     pub(crate) async fn leave_only(self, agents: usize) -> Fleet {
-        let before = self.seen().agents;
-        self.crowd.stop().await;
+        let before = self.summary().agents;
+        self.simulated.stop().await;
         let node = self.node.expect("a node");
         let fleet = Fleet {
-            crowd: crowd(&node, agents, Profile::Idle).await,
+            simulated: connect_agents(&node, agents, Profile::Idle).await,
             node: Some(node),
             client: self.client,
             home: self.home,
@@ -156,41 +156,41 @@ impl Fleet {
     }
 
     /// Waits until the group is in the expected state.
-    pub(crate) async fn until(&self, what: &str, mut look: impl FnMut(&Value) -> bool) {
+    pub(crate) async fn until(&self, what: &str, mut condition: impl FnMut(&Value) -> bool) {
         let deadline = Instant::now() + WITHIN;
         loop {
             let group = self.group().await;
-            if look(&group) {
+            if condition(&group) {
                 return;
             }
             assert!(
                 Instant::now() < deadline,
                 "{what}: {group:#} {:?}",
-                self.seen()
+                self.summary()
             );
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    fn seen(&self) -> SimulationSummary {
-        self.crowd.summary()
+    fn summary(&self) -> SimulationSummary {
+        self.simulated.summary()
     }
 
     /// Returns how often agents were offered a bad configuration.
     pub(crate) fn bad_offers(&self) -> u64 {
-        self.seen().bad_offers
+        self.summary().bad_offers
     }
 
     /// Returns how often agents were offered any configuration.
     pub(crate) fn offers(&self) -> u64 {
-        self.seen().offers_applied
+        self.summary().offers_applied
     }
 
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> f64 {
         let url = format!("{}/metrics", self.node().admin_url);
-        let answer = self.client.get(url).send().await.expect("an answer");
-        let text = answer.text().await.expect("text");
+        let response = self.client.get(url).send().await.expect("an answer");
+        let text = response.text().await.expect("text");
         let mut lines = text.lines();
         let line = lines.find(|line| {
             line.strip_prefix(name)
@@ -211,7 +211,7 @@ impl Fleet {
 
     /// Stops the agents and the node.
     pub(crate) async fn stop(mut self) {
-        self.crowd.stop().await;
+        self.simulated.stop().await;
         if let Some(node) = self.node.take() {
             node.kill();
         }
@@ -239,15 +239,15 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
 }
 
 /// Connects agents. Agents with the same numbers have the same identity.
-async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
+async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let plan = plan(&[node], agents, profile);
-    let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
+    let mut simulated = SimulatedFleet::start(plan).await.expect("an address");
     let silent: ampora::simulate::ProgressCallback = Box::new(|_| {});
-    crowd.run(None, &silent).await;
-    crowd
+    simulated.run(None, &silent).await;
+    simulated
 }
 
-async fn whole(response: Response) -> Value {
+async fn success_json(response: Response) -> Value {
     let status = response.status();
     let body = response.text().await.expect("a body");
     assert!(status.is_success(), "{status}: {body}");

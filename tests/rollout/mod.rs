@@ -14,9 +14,9 @@ use fleet::{BAD, Fleet, GOOD};
 /// Number of agents. The first batch is a small part of them.
 const AGENTS: usize = 400;
 /// Size of the first batch.
-const WINDOW: u64 = 10;
+const FIRST_BATCH: u64 = 10;
 /// Time in which a rollout would continue if it did not stop.
-const LATER: Duration = Duration::from_secs(5);
+const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 /// How long a batch waits for an agent that does not respond. A faster rollout has not waited for any.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -27,15 +27,15 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     fleet
         .put(&json!({"selector": "*", "configuration": {"name": "edge"}}))
         .await;
-    let mut windows = Vec::new();
+    let mut batch_sizes = Vec::new();
     fleet
         .until("all agents run the good version", |group| {
             if let Some(window) = group["window"]["agents"].as_u64() {
-                windows.push(window);
+                batch_sizes.push(window);
             }
             assert!(
                 group["confirmed"].as_u64()
-                    <= windows
+                    <= batch_sizes
                         .last()
                         .copied()
                         .or(Some(0))
@@ -44,14 +44,14 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
             group["settled"] == good && group["confirmed"] == AGENTS
         })
         .await;
-    windows.dedup();
+    batch_sizes.dedup();
     // a slow test may miss any batch
     let doubling = [10, 20, 40, 80, 160, 320, 400];
     assert!(
-        !windows.is_empty()
-            && windows.is_sorted()
-            && windows.iter().all(|size| doubling.contains(size)),
-        "{windows:?}"
+        !batch_sizes.is_empty()
+            && batch_sizes.is_sorted()
+            && batch_sizes.iter().all(|size| doubling.contains(size)),
+        "{batch_sizes:?}"
     );
 
     fleet.version(BAD).await;
@@ -60,13 +60,13 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
         .until(
             "the version is quarantined and all agents run the previous one",
             |group| {
-                assert!(fleet.bad_offers() <= WINDOW, "{group}");
+                assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
                 group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
             },
         )
         .await;
-    tokio::time::sleep(LATER).await;
-    assert!((3..=WINDOW).contains(&fleet.bad_offers()));
+    tokio::time::sleep(OBSERVATION_TIME).await;
+    assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     let group = fleet.group().await;
     assert_eq!(
         (&group["settled"], &group["confirmed"]),
@@ -80,7 +80,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     fleet.group_action("quarantine/lift").await;
     fleet
         .until("the version failed again", |group| {
-            assert!(fleet.bad_offers() <= before + WINDOW, "{group}");
+            assert!(fleet.bad_offers() <= before + FIRST_BATCH, "{group}");
             group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
         })
         .await;
@@ -94,8 +94,8 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_makes_agents_unhealthy_is_reverted() {
     // an agent must stay unhealthy for some time before it counts as failed, at most as long as a batch waits
-    let keys = ["--set", "rollout.confirm_timeout_seconds=10"];
-    let fleet = Fleet::settled(AGENTS, Profile::Breaking, &keys).await;
+    let args = ["--set", "rollout.confirm_timeout_seconds=10"];
+    let fleet = Fleet::settled(AGENTS, Profile::Breaking, &args).await;
     fleet.version(BAD).await;
     fleet
         .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
@@ -104,39 +104,39 @@ async fn a_version_that_makes_agents_unhealthy_is_reverted() {
         .until(
             "the version is quarantined and all agents run the previous one",
             |group| {
-                assert!(fleet.bad_offers() <= WINDOW, "{group}");
+                assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
                 group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
             },
         )
         .await;
-    tokio::time::sleep(LATER).await;
-    assert!((3..=WINDOW).contains(&fleet.bad_offers()));
+    tokio::time::sleep(OBSERVATION_TIME).await;
+    assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     fleet.until_metric("ampora_agents_unhealthy", 0.0).await;
     fleet.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
-    let keys = ["--set", "rollout.confirm_timeout_seconds=1"];
-    let fleet = Fleet::settled(AGENTS, Profile::Silent, &keys).await;
+    let args = ["--set", "rollout.confirm_timeout_seconds=1"];
+    let fleet = Fleet::settled(AGENTS, Profile::Silent, &args).await;
     fleet.version(BAD).await;
     fleet
         .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("the first batch has received the version", |_| {
-            fleet.bad_offers() == WINDOW
+            fleet.bad_offers() == FIRST_BATCH
         })
         .await;
-    tokio::time::sleep(LATER).await;
+    tokio::time::sleep(OBSERVATION_TIME).await;
     let group = fleet.group().await;
-    assert_eq!(group["window"]["agents"], WINDOW, "{group}");
-    assert_eq!(fleet.bad_offers(), WINDOW);
+    assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
+    assert_eq!(fleet.bad_offers(), FIRST_BATCH);
     let offers = fleet.offers();
     fleet.group_action("revert").await;
     fleet
         .until("the first batch is offered the previous version", |group| {
-            fleet.offers() == offers + WINDOW && group["confirmed"] == AGENTS
+            fleet.offers() == offers + FIRST_BATCH && group["confirmed"] == AGENTS
         })
         .await;
     fleet.stop().await;
@@ -169,24 +169,24 @@ async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_of_the_server_does_not_enlarge_the_batch() {
-    let keys = ["--set", "rollout.confirm_timeout_seconds=600"];
-    let mut fleet = Fleet::settled(AGENTS, Profile::Silent, &keys).await;
+    let args = ["--set", "rollout.confirm_timeout_seconds=600"];
+    let mut fleet = Fleet::settled(AGENTS, Profile::Silent, &args).await;
     fleet.version(BAD).await;
     fleet
         .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("the first batch has received the version", |_| {
-            fleet.bad_offers() == WINDOW
+            fleet.bad_offers() == FIRST_BATCH
         })
         .await;
-    fleet.restart(&keys).await;
-    tokio::time::sleep(LATER).await;
+    fleet.restart(&args).await;
+    tokio::time::sleep(OBSERVATION_TIME).await;
     let group = fleet.group().await;
-    assert_eq!(group["window"]["agents"], WINDOW, "{group}");
+    assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
     assert_eq!(group["confirmed"], 0, "{group}");
     assert!(
-        fleet.bad_offers() <= 2 * WINDOW,
+        fleet.bad_offers() <= 2 * FIRST_BATCH,
         "the same ten agents receive it at most twice"
     );
     fleet.stop().await;
@@ -205,7 +205,7 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
             group["failed"] == 1
         })
         .await;
-    tokio::time::sleep(LATER).await;
+    tokio::time::sleep(OBSERVATION_TIME).await;
     assert_eq!(fleet.bad_offers(), 1);
     let good = fleet.version("good: 3\n").await;
     fleet.put(&json!({"configuration": {"name": "edge"}})).await;
@@ -219,8 +219,8 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_below_the_failure_limit_is_rolled_back_when_all_its_agents_have_failed() {
-    let keys = ["--set", "rollout.confirm_timeout_seconds=1"];
-    let fleet = Fleet::settled(1, Profile::Refusing, &keys).await;
+    let args = ["--set", "rollout.confirm_timeout_seconds=1"];
+    let fleet = Fleet::settled(1, Profile::Refusing, &args).await;
     fleet.version(BAD).await;
     fleet
         .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
@@ -240,9 +240,9 @@ async fn a_rollout_does_not_wait_for_disconnected_agents() {
     let fleet = fleet.leave_only(20).await;
     let good = fleet.version("good: 2\n").await;
     let change = json!({"configuration": {"name": "edge"}, "pace": "slow-start"});
-    let tried = fleet.try_put(&change).await;
-    assert_eq!(tried["would_change"]["count"], 20, "{tried}");
-    assert_eq!(tried["would_change"]["disconnected"], 180, "{tried}");
+    let dry_run = fleet.dry_run_put(&change).await;
+    assert_eq!(dry_run["would_change"]["count"], 20, "{dry_run}");
+    assert_eq!(dry_run["would_change"]["disconnected"], 180, "{dry_run}");
     let began = std::time::Instant::now();
     fleet.put(&change).await;
     fleet

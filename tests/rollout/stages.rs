@@ -12,7 +12,7 @@ use crate::support::eventually;
 /// The group `edge`, which runs a good version. A tenth of it has the label `ring=canary`. In both rings, 30 % of the
 /// agents react to the second version with the given profile.
 struct Rings {
-    all: Cluster,
+    cluster: Cluster,
     /// Fragile and robust canaries, then the fragile and robust rest.
     agents: Vec<SimulatedFleet>,
     size: usize,
@@ -20,9 +20,9 @@ struct Rings {
 }
 
 impl Rings {
-    fn new(all: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
+    fn new(cluster: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
         let runtime = Runtime::new().expect("a runtime");
-        let nodes: Vec<_> = slots.iter().map(|slot| all.node(*slot)).collect();
+        let nodes: Vec<_> = slots.iter().map(|slot| cluster.node(*slot)).collect();
         let parts = [
             ("canary", 3, fragile),
             ("canary", 7, Profile::Idle),
@@ -43,11 +43,11 @@ impl Rings {
                     .expect("an address")
             })
             .collect();
-        all.assign_to(1, "edge", "*", GOOD);
-        let form = json!({"files": [{"body": BAD}]});
-        all.change(1, Method::POST, "/configurations/edge/versions", &form);
+        cluster.assign_to(1, "edge", "*", GOOD);
+        let body = json!({"files": [{"body": BAD}]});
+        cluster.change(1, Method::POST, "/configurations/edge/versions", &body);
         let rings = Self {
-            all,
+            cluster,
             agents,
             size,
             runtime,
@@ -56,11 +56,18 @@ impl Rings {
         rings
     }
 
-    fn until(&self, slot: u64, path: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+    fn until(
+        &self,
+        slot: u64,
+        path: &str,
+        what: &str,
+        condition: impl Fn(&Value) -> bool,
+    ) -> Value {
         let mut last = Value::Null;
-        self.all.until_within(WITHIN, slot, path, what, |shown| {
-            is_so(shown).then(|| last = shown.clone())
-        });
+        self.cluster
+            .until_within(WITHIN, slot, path, what, |shown| {
+                condition(shown).then(|| last = shown.clone())
+            });
         last
     }
 
@@ -74,7 +81,7 @@ impl Rings {
     }
 
     fn newest_id(&self) -> String {
-        self.all.get(1, "/rollouts")["items"][0]["id"]
+        self.cluster.get(1, "/rollouts")["items"][0]["id"]
             .as_str()
             .expect("an id")
             .to_owned()
@@ -82,13 +89,13 @@ impl Rings {
 
     /// Starts a rollout to the canaries and then to all. Returns its path.
     fn start(&self, soak_seconds: u32) -> String {
-        let form = json!({
+        let body = json!({
             "group": "edge",
             "configuration": {"name": "edge", "version": 2},
             "replaces": self.newest_id(),
             "stages": [{"selector": "ring=canary", "soak_seconds": soak_seconds}, {"percent": 100}],
         });
-        let (status, rollout) = self.all.change(1, Method::POST, "/rollouts", &form);
+        let (status, rollout) = self.cluster.change(1, Method::POST, "/rollouts", &body);
         assert_eq!(status, 201, "{rollout}");
         format!("/rollouts/{}", rollout["id"].as_str().expect("an id"))
     }
@@ -127,8 +134,8 @@ fn a_version_that_some_agents_reject_is_stopped_inside_its_stage() {
 
 #[test]
 fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
-    let all = Cluster::one_with(&["rollout.confirm_timeout_seconds=1"]);
-    let mut rings = Rings::new(all, &[1], 100, Profile::Idle);
+    let cluster = Cluster::one_with(&["rollout.confirm_timeout_seconds=1"]);
+    let mut rings = Rings::new(cluster, &[1], 100, Profile::Idle);
     let path = rings.start(3_600);
     rings.until(1, &path, "the canaries soak", |rollout| {
         rollout["state"] == "soaking" && rollout["stages"][0]["confirmed"] == 10
@@ -141,7 +148,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
         r#"ampora_rollouts{state="rolled_back"}"#,
     ] {
         eventually(name, WITHIN, || {
-            (rings.all.metric(1, name) == 1.0).then_some(())
+            (rings.cluster.metric(1, name) == 1.0).then_some(())
         });
     }
 }
@@ -149,7 +156,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
 #[test]
 fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
-    let file = rings.all.home_of(1).join("plan.yaml");
+    let file = rings.cluster.home_of(1).join("plan.yaml");
     let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
     let soon = soon
         .format(&time::format_description::well_known::Rfc3339)
@@ -157,7 +164,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let stages = "[{percent: 25, advance: manual}, {percent: 100}]";
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("a file");
     let (file, first) = (file.to_str().expect("a path"), rings.newest_id());
-    let run = |args: &[&str]| rings.all.run(1, &[&["rollouts"], args].concat());
+    let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
     let start = [
         "start",
         "edge",
@@ -179,7 +186,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]]
         .map(|time| time.as_str().expect("a time"));
     assert!(start <= opened, "{rollout:#}");
-    let agents = rings.all.get(1, "/agents?limit=100");
+    let agents = rings.cluster.get(1, "/agents?limit=100");
     let agents = agents["items"].as_array().expect("a list").iter();
     let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
     let mut reached: Vec<_> = reached
@@ -209,16 +216,16 @@ mod nightly {
         eventually("the first offer", WITHIN, || {
             (rings.agents[0].summary().bad_offers > 0).then_some(())
         });
-        let leader = rings.all.leader(1);
-        let place = rings.all.kill_in_place(leader);
-        let cut_off = rings.all.other(leader);
-        rings.all.net().isolate(cut_off);
-        assert_eq!(rings.all.get(cut_off, &path)["gate"], Value::Null);
-        rings.all.start_in_place(&place);
+        let leader = rings.cluster.leader(1);
+        let place = rings.cluster.kill_in_place(leader);
+        let cut_off = rings.cluster.other(leader);
+        rings.cluster.net().isolate(cut_off);
+        assert_eq!(rings.cluster.get(cut_off, &path)["gate"], Value::Null);
+        rings.cluster.start_in_place(&place);
         rings.until(leader, &path, "the majority stops the rollout", |rollout| {
             rollout["gate"].is_string()
         });
-        rings.all.net().heal();
+        rings.cluster.net().heal();
         rings.assert_contained(&path, "unhealthy");
     }
 }

@@ -11,26 +11,26 @@ pub(super) struct DesiredAssignment {
     pub(super) version: Option<VersionRef>,
     /// How the version is rolled out.
     pub(super) pace: Pace,
-    /// The version has a staged plan, which overrides the pace and never starts again.
+    /// The version has a staged plan, which overrides the pace and is never restarted.
     pub(super) is_staged: bool,
     /// The members of the group changed, so the rollout starts again.
-    pub(super) begins_again: bool,
+    pub(super) restarts_rollout: bool,
     /// Fleet time and wall time.
     pub(super) now_ms: (u64, u64),
 }
 
-/// Returns the new assignment of a group that had `old`, and updates `rollout` to match.
+/// Returns the assignment that replaces `old`, and updates `rollout` to match.
 ///
-/// A newer version replaces one that is being rolled out. Agents that have the replaced one are offered the settled
-/// version, or the newest once the rollout reaches them.
+/// A newer version replaces one that is being rolled out. Agents that have the replaced version are offered the
+/// settled version, or the newer version once the rollout reaches them.
 pub(super) fn plan_assignment(
     old: Option<&Assignment>,
     rollout: &mut Rollout,
-    wanted: DesiredAssignment,
+    desired: DesiredAssignment,
 ) -> Option<Assignment> {
     let settled = old.and_then(|old| old.settled.clone());
     let next = old.and_then(|old| old.next.clone());
-    let Some(version) = wanted.version else {
+    let Some(version) = desired.version else {
         rollout.previous = settled.or(rollout.previous.take());
         rollout.candidate = None;
         return None;
@@ -58,11 +58,11 @@ pub(super) fn plan_assignment(
         });
     }
     let mut candidate = rollout.candidate.take().filter(|_| is_next);
-    match wanted.pace {
-        Pace::AllAtOnce if !wanted.is_staged => {
+    match desired.pace {
+        Pace::AllAtOnce if !desired.is_staged => {
             let mut candidate = candidate.unwrap_or_else(|| Candidate::new(version.hash));
-            (candidate.opened_at_ms, candidate.opened_ms) = wanted.now_ms;
-            candidate.settled_at_ms = Some(wanted.now_ms.0);
+            (candidate.opened_at_ms, candidate.opened_ms) = desired.now_ms;
+            candidate.settled_at_ms = Some(desired.now_ms.0);
             rollout.candidate = Some(candidate);
             rollout.previous = settled.or(rollout.previous.take());
             Some(Assignment {
@@ -73,7 +73,7 @@ pub(super) fn plan_assignment(
         }
         Pace::AllAtOnce | Pace::SlowStart => {
             let mut threshold = old.filter(|_| is_next).map_or(0, |old| old.threshold);
-            if wanted.begins_again && !wanted.is_staged {
+            if desired.restarts_rollout && !desired.is_staged {
                 threshold = 0;
                 candidate = candidate.map(|candidate| Candidate {
                     failed: candidate.failed,
@@ -92,14 +92,14 @@ pub(super) fn plan_assignment(
 
 pub(super) fn is_quarantined(rollout: &Rollout, version: &VersionRef) -> bool {
     let mut quarantined = rollout.quarantined.iter();
-    quarantined.any(|held| held.version.hash == version.hash)
+    quarantined.any(|quarantine| quarantine.version.hash == version.hash)
 }
 
 impl Fleet {
     /// The rollout state of a group, or the initial state.
     pub(super) fn rollout_of(&self, name: &std::sync::Arc<str>) -> Rollout {
-        let known = self.rollouts.get(name);
-        known.map_or_else(
+        let stored = self.rollouts.get(name);
+        stored.map_or_else(
             || Rollout {
                 group: std::sync::Arc::clone(name),
                 revision: 0,
@@ -107,7 +107,7 @@ impl Fleet {
                 candidate: None,
                 quarantined: Vec::new(),
             },
-            |known| (**known).clone(),
+            |stored| (**stored).clone(),
         )
     }
 }

@@ -8,7 +8,7 @@ use crate::mutants::{self, Mutant};
 use crate::records::{AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
 
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
-const EMPTY: [BodyHash; 2] = [
+const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
     BodyHash([
         0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9,
         0x24, 0x27, 0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52,
@@ -36,7 +36,7 @@ pub struct Desired {
 impl Fleet {
     /// Returns the group of an agent, and the version that the group assigns to it.
     ///
-    /// The agent belongs to the matching group with the highest priority. If several have it, groups with conditions
+    /// The agent belongs to the matching group with the highest priority. In a tie, groups with conditions
     /// precede `*`, then the smallest name is used. If that group has no assignment, the agent gets nothing from
     /// other groups.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
@@ -52,7 +52,7 @@ impl Fleet {
     pub fn desired_in(&self, group: Option<Arc<Group>>, agent: &AgentRecord) -> Desired {
         let assignment = group.as_ref().and_then(|group| group.assignment.as_ref());
         let version = assignment
-            .and_then(|assignment| self.choose(group.as_deref()?, assignment, agent))
+            .and_then(|assignment| self.choose_version(group.as_deref()?, assignment, agent))
             .or_else(|| self.first_version(group.as_deref()?, agent))
             .cloned();
         Desired { group, version }
@@ -72,15 +72,17 @@ impl Fleet {
         }
     }
 
-    /// The first version of a group, for an agent without any configuration. It does not wait for the rollout,
-    /// because it has no working configuration to lose.
+    /// The first version of a group, for an agent without any configuration. Such an agent does not wait for the
+    /// rollout, because it has no working configuration to lose.
     fn first_version<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref()?;
-        let runs_nothing = agent.effective.is_none_or(|body| EMPTY.contains(&body));
-        let is_bare = agent.config.reported_hash.is_none() && runs_nothing;
-        let is_offered =
-            agent.config.has_seen(next.hash) || is_bare && !self.are_offers_stopped(&group.name);
+        let runs_nothing = agent
+            .effective
+            .is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
+        let is_unconfigured = agent.config.reported_hash.is_none() && runs_nothing;
+        let is_offered = agent.config.has_seen(next.hash)
+            || is_unconfigured && !self.are_offers_stopped(&group.name);
         (is_offered && !self.is_next_quarantined(group)).then_some(next)
     }
 
@@ -88,7 +90,7 @@ impl Fleet {
     ///
     /// While offers are stopped, only agents that were already sent the next version get it. The threshold is 0 while
     /// the next version is in quarantine.
-    fn choose<'a>(
+    fn choose_version<'a>(
         &self,
         group: &Group,
         assignment: &'a Assignment,

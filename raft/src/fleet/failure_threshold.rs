@@ -2,7 +2,7 @@
 //!
 //! Most groups select agents by labels that the agents report themselves. If an enrollment token gives its agents a
 //! label that puts them into a group, then agents with other tokens that only report this label are *guests* of the
-//! group. All guests with the same token have one vote together. Otherwise three invented agents could take a working
+//! group. All guests with the same token share one vote. Otherwise three fake agents could take a working
 //! version away from the whole group.
 
 use std::collections::BTreeSet;
@@ -40,12 +40,12 @@ impl GateReading {
             .max(rules.quarantine_failures.into())
             .clamp(1, FAILURES_MAX as u64);
         let mut limit = u32::try_from(limit).unwrap_or(u32::MAX);
-        if let Some(small) = stages
+        if let Some(small_stage) = stages
             .last()
             .filter(|stage| stage.counts.agents < gates.min_agents)
         {
-            let earlier = count.saturating_sub(small.counted.get(gate));
-            limit = limit.min(earlier.saturating_add(1));
+            let earlier_count = count.saturating_sub(small_stage.counted.get(gate));
+            limit = limit.min(earlier_count.saturating_add(1));
         }
         Self { count, limit }
     }
@@ -96,7 +96,7 @@ impl Fleet {
             let has_votes = || {
                 self.has_votes(group, candidate, reading.limit as usize)
                     && (reading.limit >= rules.quarantine_failures
-                        || self.has_own_failure(group, candidate))
+                        || self.has_non_guest_failure(group, candidate))
             };
             reading.is_exceeded() && (*gate == Gate::Disconnected || has_votes())
         });
@@ -105,8 +105,8 @@ impl Fleet {
             .or_else(|| (candidate.failed.len() >= FAILURES_MAX).then(|| open.prevailing_gate()))
     }
 
-    /// Returns `true` if an agent has failed that is not a guest.
-    pub fn has_own_failure(&self, group: &Group, candidate: &Candidate) -> bool {
+    /// Returns `true` if at least one failed agent is not a guest.
+    pub fn has_non_guest_failure(&self, group: &Group, candidate: &Candidate) -> bool {
         let mut failed = candidate.failed.iter();
         failed.any(|uid| self.token_of_guest(group, *uid).is_none())
             || !candidate.failed.is_empty() && !self.has_own_token(group)
@@ -136,12 +136,12 @@ impl Fleet {
     /// Returns `true` if the failure of an agent is to be stored. Each agent counts once, and guests can only fill
     /// half of the list.
     pub fn counts_failure(&self, group: &Group, candidate: &Candidate, uid: InstanceUid) -> bool {
-        let noted = candidate.failed.len();
-        let of_guests = FAILURES_MAX / 2;
-        let of_guests = of_guests.max(self.rollout_rules().quarantine_failures as usize);
-        noted < FAILURES_MAX
+        let failures = candidate.failed.len();
+        let guest_limit = FAILURES_MAX / 2;
+        let guest_limit = guest_limit.max(self.rollout_rules().quarantine_failures as usize);
+        failures < FAILURES_MAX
             && !candidate.failed.contains(&uid)
-            && (noted < of_guests || !self.is_guest(group, uid))
+            && (failures < guest_limit || !self.is_guest(group, uid))
     }
 
     /// Returns the enrollment token of a guest: an agent that is in the group only because of what it reports.

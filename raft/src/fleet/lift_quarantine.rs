@@ -16,13 +16,13 @@ impl Fleet {
         name: &Arc<str>,
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.group_at_revision(name, revision)?;
-        let previous = self.eventual(&known).cloned();
+        let stored = self.group_at_revision(name, revision)?;
+        let old_target = self.target_version(&stored).cloned();
         let mut rollout = self.rollout_of(name);
         if rollout.quarantined.is_empty() {
             return Err(Rejection::NothingQuarantined(Arc::clone(name)));
         }
-        let assignment = known.assignment.as_ref();
+        let assignment = stored.assignment.as_ref();
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
         let blocked = next.filter(|next| {
             let mut quarantined = rollout.quarantined.iter();
@@ -32,9 +32,9 @@ impl Fleet {
             rollout.candidate = Some(Candidate::new(blocked.hash));
         }
         rollout.quarantined.clear();
-        let group = self.record_operator_change(cx, "group.lift", &known, (*known).clone());
+        let group = self.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
         self.put_rollout(cx, rollout);
-        self.follow_change(cx, Some(&known), previous, &group);
+        self.record_target_change(cx, Some(&stored), old_target, &group);
         Ok(Outcome::Group {
             group,
             created: false,

@@ -14,36 +14,36 @@ impl Fleet {
     pub(super) fn move_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        given: &MoveRollout,
+        request: &MoveRollout,
     ) -> Result<Outcome, Rejection> {
-        let moved = || Rejection::StaleRollout(Arc::clone(&given.group));
-        let group = self.groups.get(&given.group).cloned().ok_or_else(moved)?;
-        let rollout = self.rollouts.get(&given.group).ok_or_else(moved)?;
-        if rollout.revision != given.seen {
-            return Err(moved());
+        let stale = || Rejection::StaleRollout(Arc::clone(&request.group));
+        let group = self.groups.get(&request.group).cloned().ok_or_else(stale)?;
+        let rollout = self.rollouts.get(&request.group).ok_or_else(stale)?;
+        if rollout.revision != request.seen {
+            return Err(stale());
         }
-        let assignment = group.assignment.as_ref().ok_or_else(moved)?;
+        let assignment = group.assignment.as_ref().ok_or_else(stale)?;
         let mut rollout = (**rollout).clone();
         let next = assignment.next.as_ref().map(|next| next.hash);
-        let candidate = rollout.candidate.as_mut().ok_or_else(moved)?;
+        let candidate = rollout.candidate.as_mut().ok_or_else(stale)?;
         let is_in_progress = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
-        if let RolloutMove::Count { unhealthy, members } = &given.to {
+        if let RolloutMove::Count { unhealthy, members } = &request.to {
             return self.count_failures(cx, &group, rollout, unhealthy, *members);
         }
-        if given.to == RolloutMove::Fail {
-            return self.fail_rollout(cx, &group, rollout).ok_or_else(moved);
+        if request.to == RolloutMove::Fail {
+            return self.fail_rollout(cx, &group, rollout).ok_or_else(stale);
         }
-        if !is_in_progress || !self.allows_step(given, candidate) {
-            return Err(moved());
+        if !is_in_progress || !self.allows_step(request, candidate) {
+            return Err(stale());
         }
-        let assignment = match given.to {
-            RolloutMove::Count { .. } | RolloutMove::Fail => return Err(moved()),
+        let assignment = match request.to {
+            RolloutMove::Count { .. } | RolloutMove::Fail => return Err(stale()),
             RolloutMove::Stage(ref step) => self
                 .move_stage(cx, &group.name, assignment, candidate, step)
-                .ok_or_else(moved)?,
+                .ok_or_else(stale)?,
             RolloutMove::FirstBatch(ref agents) => {
                 if assignment.threshold > FIRST_BATCH_THRESHOLD {
-                    return Err(moved());
+                    return Err(stale());
                 }
                 self.set_first_batch(cx, &group.name, candidate, agents)?;
                 Assignment {
@@ -53,7 +53,7 @@ impl Fleet {
             }
             RolloutMove::Window { threshold, size } => {
                 if threshold < assignment.threshold {
-                    return Err(moved());
+                    return Err(stale());
                 }
                 candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
                 Assignment {
@@ -81,10 +81,10 @@ impl Fleet {
     }
 
     /// Returns `true` if the step belongs to the rollout's plan, and makes no offers while they are stopped.
-    fn allows_step(&self, given: &MoveRollout, candidate: &Candidate) -> bool {
-        let staged = self.staged_rollout(&given.group, candidate.hash);
-        let may_offer = !self.are_offers_stopped(&given.group);
-        match given.to {
+    fn allows_step(&self, request: &MoveRollout, candidate: &Candidate) -> bool {
+        let staged = self.staged_rollout(&request.group, candidate.hash);
+        let may_offer = !self.are_offers_stopped(&request.group);
+        match request.to {
             RolloutMove::Window { .. } | RolloutMove::FirstBatch(_) => {
                 may_offer && staged.is_none()
             }
@@ -96,7 +96,7 @@ impl Fleet {
         }
     }
 
-    /// Replaces the first batch. Its time to confirm starts again only if it gains an agent.
+    /// Replaces the first batch. The confirmation timeout restarts only if the batch gains an agent.
     fn set_first_batch(
         &mut self,
         cx: &mut Context<'_>,

@@ -13,7 +13,7 @@ use crate::proposal::{Assign, PutGroup, Rendered};
 use crate::records::{Group, Pace, VersionRef};
 
 /// Returns `true`, unless the simulation has disabled slow start.
-fn is_slow(_pace: &Pace) -> bool {
+fn is_pace_honored(_pace: &Pace) -> bool {
     !mutants::is_active(Mutant::NoSlowStart)
 }
 
@@ -21,53 +21,53 @@ impl Fleet {
     pub(super) fn put_group(
         &mut self,
         cx: &mut Context<'_>,
-        given: &PutGroup,
+        request: &PutGroup,
         rendered: Option<&Rendered>,
     ) -> Result<Outcome, Rejection> {
-        check_length(&given.name, KEY_BYTES_MAX, "name")?;
-        given
+        check_length(&request.name, KEY_BYTES_MAX, "name")?;
+        request
             .selector
             .as_ref()
             .map_or(Ok(()), check_selector_size)?;
-        let known = self.groups.get(&given.name).cloned();
-        check_revision(known.as_deref(), given.revision)?;
-        if known.is_none() && self.groups.len() >= GROUPS_MAX {
+        let stored = self.groups.get(&request.name).cloned();
+        check_revision(stored.as_deref(), request.revision)?;
+        if stored.is_none() && self.groups.len() >= GROUPS_MAX {
             return Err(limit_reached("groups", GROUPS_MAX));
         }
-        let selector = match (&given.selector, &known) {
+        let selector = match (&request.selector, &stored) {
             (Some(selector), _) => selector.clone(),
-            (None, Some(known)) => known.selector.clone(),
+            (None, Some(stored)) => stored.selector.clone(),
             (None, None) => return Err(Rejection::SelectorMissing),
         };
-        let old = known.as_deref();
-        let had = old.and_then(|group| group.assignment.as_ref());
-        let was_to_run = old.and_then(|group| self.eventual(group)).cloned();
-        let version = match (rendered, &given.assign) {
-            (Some(rendered), _) => self.rendered_version(given, rendered)?,
+        let old = stored.as_deref();
+        let assignment = old.and_then(|group| group.assignment.as_ref());
+        let old_target = old.and_then(|group| self.target_version(group)).cloned();
+        let version = match (rendered, &request.assign) {
+            (Some(rendered), _) => self.rendered_version(request, rendered)?,
             (None, Assign::Keep) => old.and_then(Group::assigned).cloned(),
-            (None, Assign::Nothing | Assign::Version { .. }) => self.version_to_assign(given)?,
+            (None, Assign::Nothing | Assign::Version { .. }) => self.version_to_assign(request)?,
         };
-        let priority = given.priority.or(old.map(|group| group.priority));
-        let pace = given.pace.or(old.map(|group| group.pace));
+        let priority = request.priority.or(old.map(|group| group.priority));
+        let pace = request.pace.or(old.map(|group| group.pace));
         // A change that keeps the version must not bypass the stages that an operator planned for it.
         let is_staged = version
             .as_ref()
-            .is_some_and(|version| self.staged_rollout(&given.name, version.hash).is_some());
-        let wanted = DesiredAssignment {
+            .is_some_and(|version| self.staged_rollout(&request.name, version.hash).is_some());
+        let desired = DesiredAssignment {
             version,
-            pace: pace.filter(is_slow).unwrap_or_default(),
+            pace: pace.filter(is_pace_honored).unwrap_or_default(),
             is_staged,
-            begins_again: old
+            restarts_rollout: old
                 .is_some_and(|old| old.selector != selector || Some(old.priority) != priority),
             now_ms: (cx.time_ms, cx.wall_ms),
         };
-        let mut rollout = self.rollout_of(&given.name);
-        let assignment = match (had, &wanted.version) {
+        let mut rollout = self.rollout_of(&request.name);
+        let assignment = match (assignment, &desired.version) {
             (None, None) => None,
-            (Some(_), _) | (None, Some(_)) => plan_assignment(had, &mut rollout, wanted),
+            (Some(_), _) | (None, Some(_)) => plan_assignment(assignment, &mut rollout, desired),
         };
         let mut group = Group {
-            name: Arc::clone(&given.name),
+            name: Arc::clone(&request.name),
             selector,
             priority: priority.unwrap_or(0),
             assignment,
@@ -77,7 +77,7 @@ impl Fleet {
             changed_by: old.map_or(cx.actor, |group| &group.changed_by).clone(),
         };
         let variables = self.plan_variables(&group, &rollout, rendered);
-        let created = known.is_none();
+        let created = stored.is_none();
         if old == Some(&group) && variables.values == *self.variables(&group.name) {
             let group = Arc::new(group);
             return Ok(Outcome::Group { group, created });
@@ -89,10 +89,10 @@ impl Fleet {
         self.audit_put_group(cx, &group, &variables.values);
         self.put_variables(cx, &group.name, variables);
         self.put_group_record(cx, Arc::clone(&group));
-        if group.assignment.is_some() || self.rollouts.get(&given.name).is_some() {
+        if group.assignment.is_some() || self.rollouts.get(&request.name).is_some() {
             self.put_rollout(cx, rollout);
         }
-        self.follow_change(cx, known.as_deref(), was_to_run, &group);
+        self.record_target_change(cx, stored.as_deref(), old_target, &group);
         Ok(Outcome::Group { group, created })
     }
 
@@ -100,10 +100,10 @@ impl Fleet {
     ///
     /// # Errors
     /// If the version does not exist.
-    pub fn version_to_assign(&self, given: &PutGroup) -> Result<Option<VersionRef>, Rejection> {
-        let found = match &given.assign {
+    pub fn version_to_assign(&self, request: &PutGroup) -> Result<Option<VersionRef>, Rejection> {
+        let found = match &request.assign {
             Assign::Keep => {
-                let kept = self.group(&given.name).and_then(|group| group.assigned());
+                let kept = self.group(&request.name).and_then(|group| group.assigned());
                 kept.map(|kept| self.find_version(&kept.configuration, Some(kept.version)))
             }
             Assign::Nothing => None,
@@ -144,20 +144,20 @@ impl Fleet {
     pub(super) fn group_at_revision(
         &self,
         name: &Arc<str>,
-        seen: Option<u64>,
+        expected_revision: Option<u64>,
     ) -> Result<Arc<Group>, Rejection> {
-        let known = self.groups.get(name).cloned();
-        let known = known.ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
-        check_revision(Some(&known), seen)?;
-        Ok(known)
+        let stored = self.groups.get(name).cloned();
+        let stored = stored.ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
+        check_revision(Some(&stored), expected_revision)?;
+        Ok(stored)
     }
 }
 
 /// Rejects the change if the group has another revision. An expected revision of 0 means that the group must not
 /// exist.
-fn check_revision(known: Option<&Group>, seen: Option<u64>) -> Result<(), Rejection> {
-    let current = known.map_or(0, |group| group.revision);
-    match seen {
+fn check_revision(stored: Option<&Group>, expected_revision: Option<u64>) -> Result<(), Rejection> {
+    let current = stored.map_or(0, |group| group.revision);
+    match expected_revision {
         Some(expected) if expected != current && !mutants::is_active(Mutant::RevisionIgnored) => {
             Err(Rejection::RevisionMismatch { current, expected })
         }

@@ -162,7 +162,7 @@ impl Fleet {
     }
 
     /// The version that a group runs after its rollout; a quarantined version does not count.
-    pub fn eventual<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
+    pub fn target_version<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref();
         next.filter(|_| !self.is_next_quarantined(group))

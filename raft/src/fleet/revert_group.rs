@@ -17,8 +17,8 @@ impl Fleet {
         name: &Arc<str>,
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.group_at_revision(name, revision)?;
-        let group = self.revert_to_previous(cx, "group.revert", &known)?;
+        let stored = self.group_at_revision(name, revision)?;
+        let group = self.revert_to_previous(cx, "group.revert", &stored)?;
         Ok(Outcome::Group {
             group,
             created: false,
@@ -32,12 +32,12 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         action: &'static str,
-        known: &Group,
+        stored: &Group,
     ) -> Result<Arc<Group>, Rejection> {
-        let name = &known.name;
-        let had = self.eventual(known).cloned();
+        let name = &stored.name;
+        let old_target = self.target_version(stored).cloned();
         let mut rollout = self.rollout_of(name);
-        let assignment = known.assignment.as_ref();
+        let assignment = stored.assignment.as_ref();
         let is_in_progress = assignment.is_some_and(|assignment| assignment.next.is_some());
         let is_rolling_back = self
             .open_rollout(name)
@@ -47,14 +47,14 @@ impl Fleet {
         } else if is_rolling_back {
             return Err(Rejection::NothingToRevert(Arc::clone(name)));
         } else {
-            let hash = had.as_ref().map(|had| had.hash);
+            let hash = old_target.as_ref().map(|version| version.hash);
             let previous = rollout
                 .previous
                 .take_if(|previous| self.can_offer(name, previous));
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
-        Ok(self.revert_to(cx, action, known, rollout, settled))
+        Ok(self.revert_to(cx, action, stored, rollout, settled))
     }
 
     /// Settles a version at once, or removes the assignment.
@@ -62,11 +62,11 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         action: &'static str,
-        known: &Group,
+        stored: &Group,
         mut rollout: Rollout,
         settled: Option<VersionRef>,
     ) -> Arc<Group> {
-        let had = self.eventual(known).cloned();
+        let old_target = self.target_version(stored).cloned();
         rollout.candidate = None;
         let assignment = settled.map(|settled| Assignment {
             settled: Some(settled),
@@ -75,15 +75,15 @@ impl Fleet {
         });
         let group = Group {
             assignment,
-            ..known.clone()
+            ..stored.clone()
         };
-        let group = self.record_operator_change(cx, action, known, group);
+        let group = self.record_operator_change(cx, action, stored, group);
         self.put_rollout(cx, rollout);
         self.revert_variables(cx, &group);
         let reason = format!("rolled back by {}", cx.actor);
-        let hash = had.as_ref().map(|had| had.hash);
+        let hash = old_target.as_ref().map(|version| version.hash);
         if !hash.is_some_and(|hash| self.start_rollback(cx, &group, hash, &reason)) {
-            self.follow_change(cx, Some(known), had, &group);
+            self.record_target_change(cx, Some(stored), old_target, &group);
         }
         group
     }

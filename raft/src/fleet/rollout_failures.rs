@@ -4,7 +4,7 @@
 //! a group fail during the rollout, the same entry quarantines the version, so that no further agent is offered it.
 //!
 //! After the version has settled, all agents may have it, and other causes of bad health become more likely, such as
-//! rebooting hosts. The limit then grows with the group. Since `apply` does not know the size of the group, the task
+//! rebooting hosts. The limit then grows with the group. Since `apply` does not know the size of the group, the duty
 //! `rollout` proposes the count.
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::records::{
 
 /// Rows that one failure may change: the group, its rollout, and the audit record of a quarantine. From
 /// [`SAFETY_LEVEL`] on, also the record of the rollout.
-const ROWS: usize = 2 + AUDIT_ROWS;
+const ROWS_PER_FAILURE: usize = 2 + AUDIT_ROWS;
 
 /// A failure reported by an agent.
 pub(super) struct ReportedFailure {
@@ -36,8 +36,8 @@ pub(super) struct ReportedFailure {
 impl Fleet {
     /// Counts a reported failure.
     ///
-    /// If the entry has no rows left for it, the failure is not counted. The rollout then waits for this agent, and
-    /// does not continue either.
+    /// If the entry has reached its row limit, the failure is not counted. The rollout then waits for this agent
+    /// instead of advancing.
     pub(super) fn record_failure(
         &mut self,
         cx: &mut Context<'_>,
@@ -49,8 +49,8 @@ impl Fleet {
         if !self.is_candidate(hash) {
             return;
         }
-        let group = self.agents.get(&uid);
-        let Some(group) = group.and_then(|agent| self.desired(agent).group) else {
+        let agent = self.agents.get(&uid);
+        let Some(group) = agent.and_then(|agent| self.desired(agent).group) else {
             return;
         };
         let rules = self.rollout_rules();
@@ -62,11 +62,11 @@ impl Fleet {
         else {
             return;
         };
-        let is_over = candidate.settled_at_ms.is_some_and(|settled_at_ms| {
+        let is_too_late = candidate.settled_at_ms.is_some_and(|settled_at_ms| {
             cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms)
         });
-        let rows = ROWS + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_over || !self.counts_failure(&group, candidate, uid) || cx.rows_left() < rows {
+        let rows = ROWS_PER_FAILURE + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
+        if is_too_late || !self.counts_failure(&group, candidate, uid) || cx.rows_left() < rows {
             return;
         }
         candidate.failed.push(uid);
@@ -86,7 +86,10 @@ impl Fleet {
         uid: InstanceUid,
         failure: &ReportedFailure,
     ) {
-        if !failure.is_first || self.open_rollouts().next().is_none() || cx.rows_left() < ROWS {
+        if !failure.is_first
+            || self.open_rollouts().next().is_none()
+            || cx.rows_left() < ROWS_PER_FAILURE
+        {
             return;
         }
         let group = self.agents.get(&uid).and_then(|agent| self.group_of(agent));
@@ -107,7 +110,7 @@ impl Fleet {
         uid: InstanceUid,
         hash: ConfigHash,
     ) {
-        if self.meta.feature_level < SAFETY_LEVEL || cx.rows_left() < ROWS {
+        if self.meta.feature_level < SAFETY_LEVEL || cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
         let Some(group) = self
@@ -120,7 +123,7 @@ impl Fleet {
         let Some(mut record) = self.open_rollout(&group.name).map(|open| (**open).clone()) else {
             return;
         };
-        // Each withdrawal wakes all nodes, so an agent must not alternate forever.
+        // Each withdrawal wakes all nodes, so an agent must not fail and recover forever.
         let reported: u64 = record
             .failures
             .iter()
@@ -275,7 +278,7 @@ impl Fleet {
         found.next().is_some_and(|(found, _)| *found == hash)
     }
 
-    /// Quarantines the version on trial. Its agents are offered the settled version, or the previous one if the
+    /// Quarantines the candidate version. Its agents are offered the settled version, or the previous one if the
     /// version had already settled.
     fn quarantine(
         &mut self,
@@ -292,10 +295,10 @@ impl Fleet {
             return;
         };
         let is_candidate = |version: &crate::records::VersionRef| version.hash == candidate.hash;
-        let (settled, bad) = if assignment.next.as_ref().is_some_and(is_candidate) {
+        let (settled, failed_version) = if assignment.next.as_ref().is_some_and(is_candidate) {
             (assignment.settled, assignment.next)
         } else if assignment.settled.as_ref().is_some_and(is_candidate) {
-            // A version that was quarantined and then assigned again was settled before itself.
+            // `previous` can be the candidate itself, if that version was quarantined and then assigned again.
             let previous = rollout.previous.take().filter(|previous| {
                 previous.hash != candidate.hash && self.can_offer(&group.name, previous)
             });
@@ -303,10 +306,12 @@ impl Fleet {
         } else {
             return;
         };
-        let Some(version) = bad else { return };
+        let Some(version) = failed_version else {
+            return;
+        };
         rollout
             .quarantined
-            .retain(|held| held.version.hash != candidate.hash);
+            .retain(|quarantine| quarantine.version.hash != candidate.hash);
         if rollout.quarantined.len() >= QUARANTINED_MAX {
             rollout.quarantined.remove(0);
         }
@@ -344,14 +349,14 @@ impl ReportedFailure {
     /// Returns the version that a report shows as failed: the agent reported FAILED for it, or returned to another
     /// one. A repeated report is not a new failure.
     pub(super) fn of(before: &AgentRecord, after: &AgentRecord) -> Option<Self> {
-        let (was, is) = (&before.config, &after.config);
-        let hash = is.failed_hash?;
-        let is_new_report = is.status == ConfigStatus::Failed
-            && (was.status != ConfigStatus::Failed || was.reported_hash != is.reported_hash);
-        (is_new_report || was.failed_hash != Some(hash)).then(|| Self {
+        let (old, new) = (&before.config, &after.config);
+        let hash = new.failed_hash?;
+        let is_new_report = new.status == ConfigStatus::Failed
+            && (old.status != ConfigStatus::Failed || old.reported_hash != new.reported_hash);
+        (is_new_report || old.failed_hash != Some(hash)).then(|| Self {
             hash,
-            text: Arc::clone(&is.error),
-            is_first: was.failed_hash != Some(hash),
+            text: Arc::clone(&new.error),
+            is_first: old.failed_hash != Some(hash),
         })
     }
 
@@ -372,8 +377,8 @@ pub(super) fn to_config_hash(hash: Option<&[u8]>) -> Option<ConfigHash> {
 
 fn reason(failures: u32, text: &str) -> Arc<str> {
     let agents = if failures == 1 { "agent" } else { "agents" };
-    let before = Quarantined::LAST_ERROR_PREFIX;
-    let reason = format!("{failures} {agents} failed, {before}{text}");
+    let prefix = Quarantined::LAST_ERROR_PREFIX;
+    let reason = format!("{failures} {agents} failed, {prefix}{text}");
     let end = reason.floor_char_boundary(DETAIL_BYTES_MAX.min(reason.len()));
     reason[..end].into()
 }

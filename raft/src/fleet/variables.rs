@@ -59,37 +59,41 @@ impl Fleet {
     fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
         let mut renderings = self.variables.get(group)?.renderings.iter();
         let template = self.template_of(version)?;
-        renderings.find(|known| known.hash == version.hash && known.template == template)
+        renderings
+            .find(|rendering| rendering.hash == version.hash && rendering.template == template)
     }
 
     /// Returns the version to assign with the hash of its rendered files, if the proposer had the current inputs.
     pub(super) fn rendered_version(
         &self,
-        given: &PutGroup,
+        request: &PutGroup,
         rendered: &Rendered,
     ) -> Result<Option<VersionRef>, Rejection> {
         check_variables_size(&rendered.values)?;
-        let has_values = rendered.sets_values || rendered.values == *self.variables(&given.name);
-        match (self.version_to_assign(given)?, rendered.hashes) {
-            (None, None) if has_values => Ok(None),
-            (Some(version), Some((template, hash))) if has_values && version.hash == template => {
+        let are_values_current =
+            rendered.sets_values || rendered.values == *self.variables(&request.name);
+        match (self.version_to_assign(request)?, rendered.hashes) {
+            (None, None) if are_values_current => Ok(None),
+            (Some(version), Some((template, hash)))
+                if are_values_current && version.hash == template =>
+            {
                 Ok(Some(VersionRef { hash, ..version }))
             }
-            _ => Err(Rejection::RenderingOutdated(Arc::clone(&given.name))),
+            _ => Err(Rejection::RenderingOutdated(Arc::clone(&request.name))),
         }
     }
 
-    /// Returns the row for a changed group, without the renderings that it no longer refers to.
+    /// Returns the row for a changed group, without the renderings that the group no longer refers to.
     ///
-    /// Until the next change, rollouts and reverts only exchange the versions that it refers to now.
+    /// Until the next change, rollouts and reverts only switch between the versions that the group refers to now.
     pub(super) fn plan_variables(
         &self,
         group: &Group,
         rollout: &Rollout,
         rendered: Option<&Rendered>,
     ) -> GroupVariables {
-        let values = rendered.map_or(self.variables(&group.name), |given| &given.values);
-        let hashes = rendered.and_then(|given| given.hashes);
+        let values = rendered.map_or(self.variables(&group.name), |rendered| &rendered.values);
+        let hashes = rendered.and_then(|rendered| rendered.hashes);
         let new = hashes
             .filter(|(template, hash)| template != hash)
             .map(|(template, hash)| Rendering {
@@ -99,7 +103,8 @@ impl Fleet {
             });
         let mut renderings = Vec::from_iter(new);
         let assignment = group.assignment.iter();
-        let versions = assignment.flat_map(|given| given.next.iter().chain(&given.settled));
+        let versions =
+            assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
         for version in versions.chain(&rollout.previous) {
             let kept = self.rendering_of(&group.name, version).filter(|old| {
                 !renderings
@@ -129,7 +134,7 @@ impl Fleet {
         }
     }
 
-    /// Reports the change of a group that is not stored yet. Values may be secret, so only their names are recorded.
+    /// Audits a group change before it is stored. Values may be secret, so only the variable names are recorded.
     pub(super) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group, values: &Variables) {
         let old = self.variables(&group.name);
         let removed = old.keys().filter(|name| !values.contains_key(*name));

@@ -33,7 +33,7 @@ pub struct Candidate {
     pub size: u32,
     /// Fleet time at which the batch was opened.
     pub opened_at_ms: u64,
-    /// The same as wall time, for display.
+    /// Wall time at which the batch was opened.
     pub opened_ms: u64,
     /// Fleet time at which the version settled. Failures are counted for a while longer.
     pub settled_at_ms: Option<u64>,
@@ -82,8 +82,8 @@ impl Quarantined {
 
     /// The error of the agent that failed last.
     pub fn message(&self) -> &str {
-        let words = self.reason.split_once(Self::LAST_ERROR_PREFIX);
-        words.map_or(&*self.reason, |(_, words)| words)
+        let parts = self.reason.split_once(Self::LAST_ERROR_PREFIX);
+        parts.map_or(&*self.reason, |(_, message)| message)
     }
 }
 

@@ -41,7 +41,7 @@ pub struct Stage {
 /// The members of a group that a stage covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StageScope {
-    /// Those that match.
+    /// The members that match the selector.
     Selector(Selector),
     /// This share, 1 to 100, including the agents of earlier stages.
     Percent(u32),
@@ -117,7 +117,7 @@ impl PerGate {
 pub struct Gates {
     /// The limits as percentages of the agents covered so far, 0 to 100.
     pub percent: PerGate,
-    /// In a stage with fewer agents, one of them is enough to stop the rollout.
+    /// In a stage with fewer agents, a single counted agent is enough to stop the rollout.
     pub min_agents: u32,
 }
 
@@ -164,31 +164,33 @@ impl StagedPlan {
     /// [`Rejection::InvalidPlan`] for the first mistake.
     pub fn check(&self) -> Result<(), Rejection> {
         Self::check_stage_count(self.stages.len())?;
-        let mut least = 1;
+        let mut min_percent = 1;
         for (index, stage) in self.stages.iter().enumerate() {
-            let at = |field| format!("/stages/{index}/{field}");
+            let pointer = |field| format!("/stages/{index}/{field}");
             if stage.name.as_ref().is_some_and(|name| {
                 name.len() > PLAN_NAME_BYTES_MAX || name.contains(char::is_control)
             }) {
                 return invalid(
-                    &at("name"),
+                    &pointer("name"),
                     &format!("a name has at most {PLAN_NAME_BYTES_MAX} bytes of printable text"),
                 );
             }
             if stage.soak_seconds > SOAK_SECONDS_MAX {
                 return invalid(
-                    &at("soak_seconds"),
+                    &pointer("soak_seconds"),
                     &format!("a stage soaks for at most {SOAK_SECONDS_MAX} seconds"),
                 );
             }
-            let percent = stage.percent().unwrap_or(least);
-            if !(least..=100).contains(&percent) {
+            let percent = stage.percent().unwrap_or(min_percent);
+            if !(min_percent..=100).contains(&percent) {
                 return invalid(
-                    &at("percent"),
-                    &format!("percent must be from {least} to 100: it includes earlier stages"),
+                    &pointer("percent"),
+                    &format!(
+                        "percent must be from {min_percent} to 100: it includes earlier stages"
+                    ),
                 );
             }
-            least = percent;
+            min_percent = percent;
         }
         if self.stages.last().and_then(Stage::percent) != Some(100) {
             return invalid("/stages", "the last stage must cover 100 percent");

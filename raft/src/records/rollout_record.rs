@@ -15,7 +15,7 @@ use crate::ids::{InstanceUid, RolloutId};
 pub struct RolloutRecord {
     /// The log index of the entry that started it.
     pub id: RolloutId,
-    /// The group; it may be gone.
+    /// The group; it may have been deleted.
     pub group: Arc<str>,
     /// The previous version.
     pub from: Option<VersionRef>,
@@ -34,7 +34,7 @@ pub struct RolloutRecord {
     pub reason: Arc<str>,
     /// Wall time of the last change of state.
     pub changed_ms: u64,
-    /// The same as deadline time.
+    /// Deadline time of the last change of state.
     pub changed_at_ms: u64,
     /// The progress.
     pub counts: RolloutCounts,
@@ -92,7 +92,7 @@ pub struct OpenedStage {
     pub state: StageState,
     /// The group's threshold after the stage was opened.
     pub threshold: u64,
-    /// Agents above the threshold that complete its percentage. At most [`crate::fleet::limits::STAGE_NAMED_MAX`].
+    /// Agents above the threshold that complete the percentage. At most [`crate::fleet::limits::STAGE_NAMED_MAX`].
     pub named: Vec<InstanceUid>,
     /// Wall time at which it was opened.
     pub opened_ms: u64,
@@ -102,9 +102,9 @@ pub struct OpenedStage {
     pub counted: PerGate,
     /// Fleet time since which the gates count: the opening of the stage, or the last resumption.
     pub counted_since_at_ms: u64,
-    /// Wall time since which bad health counts: the same, or the last opening of the change window.
+    /// Wall time since which bad health counts: the latest stage opening, window opening or resumption.
     pub counted_since_ms: u64,
-    /// Whether agents that are held back repeat its soak time. This is allowed once, and once more for each pause, so
+    /// Whether the stage soaks again if agents are held back. This is allowed once, and once more for each pause, so
     /// that a soak time longer than the change window can end.
     pub may_reopen: bool,
     /// The failed and unhealthy agents in `counted`, each with its gate. At most

@@ -62,7 +62,7 @@ impl TakenBy {
 /// Returns whether an agent accepts remote configuration but does not run its target version.
 pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
-    let version = group.and_then(|group| fleet.eventual(group));
+    let version = group.and_then(|group| fleet.target_version(group));
     version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn of_groups(
 /// Returns the counts of one group and its overlap with others. Visits only matching agents.
 pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, TakenBy) {
     let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
-    let (mut numbers, mut taken_by) = (MemberCounts::default(), TakenBy::default());
+    let (mut counts, mut taken_by) = (MemberCounts::default(), TakenBy::default());
     while let Some(agents) = scan.next().await {
         for record in agents {
             let desired = view.fleet.desired(record);
@@ -109,19 +109,19 @@ pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, Taken
                 .as_ref()
                 .is_some_and(|found| found.name == group.name)
             {
-                numbers.add(&view.fleet, group, &desired, record);
+                counts.add(&view.fleet, group, &desired, record);
             }
             taken_by.add(&group.name, &desired);
         }
     }
-    (numbers, taken_by)
+    (counts, taken_by)
 }
 
 impl MemberCounts {
     fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
         let is_affected = is_outdated(fleet, desired, record);
-        let version = fleet.eventual(group);
-        let is_done = version.is_some_and(|version| is_confirmed(record, version.hash));
+        let version = fleet.target_version(group);
+        let runs_target = version.is_some_and(|version| is_confirmed(record, version.hash));
         self.matched += 1;
         if !fleet.session_valid(record) {
             self.disconnected += 1;
@@ -133,7 +133,8 @@ impl MemberCounts {
         self.affected += usize::from(is_affected);
         let has_failed = has_failed(fleet, group, record);
         // After a quarantine, an agent that failed with the assigned version can confirm the settled one.
-        self.confirmed += usize::from(is_done && (!has_failed || fleet.is_next_quarantined(group)));
+        self.confirmed +=
+            usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
         self.failed += usize::from(has_failed);
     }
 }
@@ -160,15 +161,19 @@ impl MemberCounts {
 /// first configuration that has one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
     let assignment = group.assignment.iter();
-    let assigned = assignment.flat_map(|given| given.next.iter().chain(&given.settled));
+    let assigned =
+        assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
     let rollout = fleet.rollout(&group.name);
-    let known = rollout.into_iter().flat_map(|rollout| {
-        let quarantined = rollout.quarantined.iter().map(|held| &held.version);
+    let earlier = rollout.into_iter().flat_map(|rollout| {
+        let quarantined = rollout
+            .quarantined
+            .iter()
+            .map(|quarantine| &quarantine.version);
         rollout.previous.iter().chain(quarantined)
     });
-    let mut known = assigned.chain(known);
-    if let Some(known) = known.find(|version| version.hash == hash) {
-        return Some(known.clone());
+    let mut own_versions = assigned.chain(earlier);
+    if let Some(version) = own_versions.find(|version| version.hash == hash) {
+        return Some(version.clone());
     }
     // Without a stored body no version can match, so skip the search.
     fleet.body(&hash).filter(|body| body.references > 0)?;
@@ -186,7 +191,8 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
 /// Returns whether the assigned version failed on the agent or made it unhealthy.
 fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
     let assignment = group.assignment.as_ref();
-    let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
+    let assigned =
+        assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
     let rollout = fleet.rollout(&group.name);
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
     assigned.is_some_and(|version| record.config.failed_hash == Some(version.hash))
@@ -205,8 +211,8 @@ pub(crate) struct AffectedAgents {
 }
 
 /// Compares two states of the fleet and returns the agents that would eventually change.
-pub(crate) async fn change(before: &Fleet, after: &Fleet) -> AffectedAgents {
-    let mut change = AffectedAgents::default();
+pub(crate) async fn affected_agents(before: &Fleet, after: &Fleet) -> AffectedAgents {
+    let mut affected = AffectedAgents::default();
     let mut scan = AgentScan::of_change(before, after, None);
     while let Some(agents) = scan.next().await {
         for record in agents {
@@ -214,16 +220,16 @@ pub(crate) async fn change(before: &Fleet, after: &Fleet) -> AffectedAgents {
                 continue;
             }
             if !before.session_valid(record) {
-                change.disconnected += 1;
+                affected.disconnected += 1;
                 continue;
             }
-            change.agents += 1;
-            if change.first.len() < WOULD_CHANGE_MAX {
-                change.first.push(record.uid);
+            affected.agents += 1;
+            if affected.first.len() < WOULD_CHANGE_MAX {
+                affected.first.push(record.uid);
             }
         }
     }
-    change
+    affected
 }
 
 /// Returns whether an agent's target changes to a version that it does not run yet. This includes a
@@ -233,18 +239,18 @@ pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bo
     let previous = before.agent(record.uid);
     let previous = previous.map_or_else(Desired::default, |record| before.desired(record));
     let current = after.desired(record);
-    let ends = |fleet: &Fleet, desired: &Desired| {
+    let target_hash = |fleet: &Fleet, desired: &Desired| {
         let group = desired.group.as_deref();
         group
-            .and_then(|group| fleet.eventual(group))
+            .and_then(|group| fleet.target_version(group))
             .map(|version| version.hash)
     };
-    let Some(end) = ends(after, &current) else {
+    let Some(target) = target_hash(after, &current) else {
         return false;
     };
-    let wants = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
-    let is_same = ends(before, &previous) == Some(end);
-    let is_turned =
-        wants(&previous).is_some_and(|hash| hash != end) && wants(&current) == Some(end);
-    (!is_same || is_turned) && !is_confirmed(record, end)
+    let desired_hash = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
+    let is_same_target = target_hash(before, &previous) == Some(target);
+    let switches_to_target = desired_hash(&previous).is_some_and(|hash| hash != target)
+        && desired_hash(&current) == Some(target);
+    (!is_same_target || switches_to_target) && !is_confirmed(record, target)
 }

@@ -33,7 +33,7 @@ impl ChangeQuery {
         self.max_affected
     }
 
-    /// Returns 409 `too_many_affected` if this many agents must not change.
+    /// Returns 409 `too_many_affected` if `agents` exceeds the limit.
     pub(crate) fn check(self, agents: usize) -> Result<(), Problem> {
         match self.max_affected {
             Some(max) if agents > max => Err(Problem::at(
@@ -110,7 +110,7 @@ pub(super) async fn run(
     proposal: &Proposal,
 ) -> Result<DryRun, Problem> {
     let (after, outcome) = apply_to_copy(api, view, origin, proposal)?;
-    let change = counts::change(&view.fleet, &after.fleet).await;
+    let change = counts::affected_agents(&view.fleet, &after.fleet).await;
     Ok(DryRun {
         view: after,
         outcome,

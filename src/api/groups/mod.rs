@@ -45,7 +45,7 @@ use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, validate_name};
 
-/// How often a change is rendered. A node that was behind has caught up after the first rejection.
+/// Maximum number of attempts to render a change. A node that was behind has caught up after the first rejection.
 pub(super) const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
@@ -77,12 +77,12 @@ pub(crate) async fn list(
     let groups = groups.filter(|group| name_contains(&group.name, text));
     let (items, next) = take(groups, &page, |group| group.name.as_bytes());
     let names: Vec<_> = items.iter().map(|group| Arc::clone(&group.name)).collect();
-    let numbers = api.scan(move |_| of_groups(&index, &names)).await?;
+    let member_counts = api.scan(move |_| of_groups(&index, &names)).await?;
     let items = items
         .into_iter()
         .map(|group| {
-            let numbers = numbers.get(&group.name).cloned().unwrap_or_default();
-            GroupBody::of(&view.fleet, group, &numbers).redacted_for(reader.caller.role)
+            let member_counts = member_counts.get(&group.name).cloned().unwrap_or_default();
+            GroupBody::of(&view.fleet, group, &member_counts).redacted_for(reader.caller.role)
         })
         .collect();
     Ok(Json(GroupList {
@@ -117,8 +117,8 @@ pub(crate) async fn show(
 /// Builds the response for one group, with its counts and `ETag`, redacted for `role`.
 async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
     let view = api.backend.view();
-    let (numbers, taken_by) = counts::of_group(&view, group).await;
-    let mut body = GroupBody::of(&view.fleet, group, &numbers).redacted_for(role);
+    let (member_counts, taken_by) = counts::of_group(&view, group).await;
+    let mut body = GroupBody::of(&view.fleet, group, &member_counts).redacted_for(role);
     body.taken_by = Some(GroupAgents::of(taken_by));
     body.warnings = Some(warnings::of(api, &view.fleet, group).await);
     body.applied_index = Some(view.applied_index);
@@ -130,7 +130,7 @@ async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role:
 }
 
 /// Returns the revision of a group, if it exists.
-fn current(api: &Api, name: &str) -> Option<u64> {
+fn current_revision(api: &Api, name: &str) -> Option<u64> {
     let view = api.backend.view();
     view.fleet.group(name).map(|group| group.revision)
 }
@@ -235,12 +235,12 @@ pub(crate) async fn put(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let name = validate_name(&name)?;
-    let form: PutGroupBody = write.json()?;
-    let query = query.or_max(form.max_affected);
-    let allow_missing = form.allow_missing;
-    let revision = precondition::revision(&write.headers, current(&api, &name))?;
-    let is_new = current(&api, &name).is_none();
-    let mut change = form.read(Arc::clone(&name), revision)?;
+    let body: PutGroupBody = write.json()?;
+    let query = query.or_max(body.max_affected);
+    let allow_missing = body.allow_missing;
+    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
+    let is_new = current_revision(&api, &name).is_none();
+    let mut change = body.read(Arc::clone(&name), revision)?;
     change.group.pace = change.group.pace.or(is_new.then_some(Pace::SlowStart));
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
     for _ in 0..RENDER_ATTEMPTS {
@@ -250,8 +250,9 @@ pub(crate) async fn put(
             .prepare(&api, &view.fleet, &BTreeMap::new())
             .await?;
         // A rejection is left for `apply`.
-        let tried = dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
-        if !allow_missing && let Ok((after, _)) = tried {
+        let applied_copy =
+            dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
+        if !allow_missing && let Ok((after, _)) = applied_copy {
             prepared.check_components(&api, &after.fleet, &name).await?;
         }
         let dry_run = dry_run::run_on(&api, &view, query, &write, &prepared.proposal).await?;
@@ -297,8 +298,8 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     let Outcome::Group { group, .. } = dry_run.outcome else {
         return Err(outcome_error(dry_run.outcome));
     };
-    let (numbers, taken_by) = counts::of_group(&dry_run.view, &group).await;
-    let mut body = GroupBody::of(&dry_run.view.fleet, &group, &numbers);
+    let (member_counts, taken_by) = counts::of_group(&dry_run.view, &group).await;
+    let mut body = GroupBody::of(&dry_run.view.fleet, &group, &member_counts);
     body.taken_by = Some(GroupAgents::of(taken_by));
     body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
     body.dry_run = Some(true);
@@ -313,7 +314,7 @@ pub(crate) async fn delete(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current(&api, &name))?;
+    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
     let name: Arc<str> = Arc::from(name);
     let proposal = Proposal::DeleteGroup {
         name: Arc::clone(&name),

@@ -1,4 +1,4 @@
-//! Warns before an unnamed file is assigned to agents that use named files. Some of them ignore the
+//! Warns before an unnamed file is assigned to agents that use named files. Some agents ignore the
 //! file but still report it as applied.
 
 use std::time::Duration;
@@ -30,10 +30,10 @@ pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<S
 
 /// Returns the group's target version if it contains an unnamed file.
 fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
-    let version = fleet.eventual(group)?;
+    let version = fleet.target_version(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
     let mut versions = configuration.versions.iter();
-    let found = versions.find(|known| known.number == version.version)?;
+    let found = versions.find(|stored| stored.number == version.version)?;
     let mut files = found.files.iter();
     files.any(|file| file.name.is_empty()).then_some(version)
 }
@@ -41,19 +41,19 @@ fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionR
 /// Returns a file name from a member whose effective configuration has only named files.
 async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let stride = fleet.search(Some(&group.selector)).stride(None, STRIDE);
-    let mut read = Vec::new();
+    let mut read_hashes = Vec::new();
     for record in stride.agents {
-        let Some(hash) = record.effective.filter(|hash| !read.contains(hash)) else {
+        let Some(hash) = record.effective.filter(|hash| !read_hashes.contains(hash)) else {
             continue;
         };
         let desired = fleet.desired(record);
         if desired.group.is_none_or(|found| found.name != group.name) {
             continue;
         }
-        if read.len() == SAMPLE {
+        if read_hashes.len() == SAMPLE {
             break;
         }
-        read.push(hash);
+        read_hashes.push(hash);
         let files = api.backend.reported_files(body_ref(record, hash)).await;
         let files = files.ok().flatten().unwrap_or_default();
         if files.iter().all(|file| !file.name.is_empty())

@@ -50,10 +50,10 @@ pub(crate) struct PreviewQuery {
 
 impl PreviewQuery {
     /// Returns the proposed change, or `None` to preview the current group.
-    fn change(&self, name: &Arc<str>, known: bool) -> Result<Option<PutGroup>, Problem> {
-        let asks =
+    fn change(&self, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
+        let is_change =
             self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
-        if !asks {
+        if !is_change {
             return Ok(None);
         }
         let selector = self.selector.as_deref();
@@ -67,13 +67,13 @@ impl PreviewQuery {
             assign: self
                 .configuration
                 .as_deref()
-                .map_or(Ok(Assign::Keep), assign)?,
-            pace: (!known).then_some(Pace::SlowStart),
+                .map_or(Ok(Assign::Keep), parse_assignment)?,
+            pace: (!exists).then_some(Pace::SlowStart),
         }))
     }
 }
 
-fn assign(text: &str) -> Result<Assign, Problem> {
+fn parse_assignment(text: &str) -> Result<Assign, Problem> {
     if text.is_empty() {
         return Ok(Assign::Nothing);
     }
@@ -146,30 +146,30 @@ impl FleetComparison {
     fn classify(&self, record: &AgentRecord) -> (bool, bool) {
         let desired = self.after.desired(record);
         let group = desired.group.as_deref();
-        let belongs = group.is_some_and(|group| group.name == self.name);
+        let is_member = group.is_some_and(|group| group.name == self.name);
         let changes = if self.is_change {
             changes(&self.before, &self.after, record)
         } else {
-            belongs && is_outdated(&self.after, &desired, record)
+            is_member && is_outdated(&self.after, &desired, record)
         };
-        (belongs, changes)
+        (is_member, changes)
     }
 
-    fn item(&self, record: &AgentRecord, (belongs, changes): (bool, bool)) -> PreviewAgent {
-        let (was, is) = (self.before.desired(record), self.after.desired(record));
+    fn item(&self, record: &AgentRecord, (is_member, changes): (bool, bool)) -> PreviewAgent {
+        let (old, new) = (self.before.desired(record), self.after.desired(record));
         let version = |fleet: &Fleet, group: Option<&Group>| {
             group
-                .and_then(|group| fleet.eventual(group))
+                .and_then(|group| fleet.target_version(group))
                 .map(GroupVersion::of)
         };
         PreviewAgent {
             changes,
-            from: version(&self.before, was.group.as_deref()),
-            group: was.group.as_ref().map(|group| group.name.clone()),
+            from: version(&self.before, old.group.as_deref()),
+            group: old.group.as_ref().map(|group| group.name.clone()),
             instance_uid: record.uid,
-            matches: belongs,
+            matches: is_member,
             name: redact::shared(&record.description.name),
-            to: version(&self.after, is.group.as_deref()),
+            to: version(&self.after, new.group.as_deref()),
         }
     }
 }
@@ -200,49 +200,52 @@ pub(crate) async fn preview(
     let view = api.backend.view();
     let (selector, role) = (query.selector.as_deref(), reader.caller.role);
     probing::authorize(&view.fleet, selector, role, "/query/selector").await?;
-    let both = compare(&api, &view, &query, &name).await?;
-    let (mut matched, mut count, mut disconnected) = (0, 0, 0);
+    let fleets = compare(&api, &view, &query, &name).await?;
+    let (mut matched, mut would_change, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();
-    let (mut last, mut more) = (None, false);
-    let mut scan = AgentScan::of_change(&both.before, &both.after, Some(&name));
-    let mut taken = TakenBy::default();
-    let group = both.after.group(&name);
+    let (mut last, mut has_more) = (None, false);
+    let mut scan = AgentScan::of_change(&fleets.before, &fleets.after, Some(&name));
+    let mut overlap = TakenBy::default();
+    let group = fleets.after.group(&name);
     while let Some(agents) = scan.next().await {
         for record in agents {
-            let class = both.classify(record);
-            if !class.0 && group.is_some_and(|group| group.selector.matches(record)) {
-                taken.add(&name, &both.after.desired(record));
+            let (is_member, is_affected) = fleets.classify(record);
+            if !is_member && group.is_some_and(|group| group.selector.matches(record)) {
+                overlap.add(&name, &fleets.after.desired(record));
             }
-            matched += usize::from(class.0);
-            let is_connected = both.before.session_valid(record);
-            count += usize::from(class.1 && is_connected);
-            disconnected += usize::from(class.1 && !is_connected);
-            let is_listed = (class.0 || class.1) && after.is_none_or(|after| record.uid > after);
+            matched += usize::from(is_member);
+            let is_connected = fleets.before.session_valid(record);
+            would_change += usize::from(is_affected && is_connected);
+            disconnected += usize::from(is_affected && !is_connected);
+            let is_listed =
+                (is_member || is_affected) && after.is_none_or(|after| record.uid > after);
             if !is_listed {
                 continue;
             }
             if items.len() < page.limit {
-                items.push(both.item(record, class));
+                items.push(fleets.item(record, (is_member, is_affected)));
                 last = Some(record.uid);
             } else {
-                more = true;
+                has_more = true;
             }
         }
     }
     let warnings = match group {
-        Some(group) => warnings::of(&api, &both.after, group).await,
+        Some(group) => warnings::of(&api, &fleets.after, group).await,
         None => Vec::new(),
     };
     Ok(Json(Preview {
         applied_index: view.applied_index,
-        r#continue: last.filter(|_| more).map(|uid| page.token(uid.as_bytes())),
+        r#continue: last
+            .filter(|_| has_more)
+            .map(|uid| page.token(uid.as_bytes())),
         disconnected,
         items,
         matched,
         name,
-        taken_by: GroupAgents::of(taken),
+        taken_by: GroupAgents::of(overlap),
         warnings,
-        would_change: count,
+        would_change,
     }))
 }
 
@@ -252,9 +255,9 @@ async fn compare(
     query: &PreviewQuery,
     name: &Arc<str>,
 ) -> Result<FleetComparison, Problem> {
-    let known = view.fleet.group(name).is_some();
-    let Some(group) = query.change(name, known)? else {
-        if !known {
+    let exists = view.fleet.group(name).is_some();
+    let Some(group) = query.change(name, exists)? else {
+        if !exists {
             let detail =
                 format_args!("there is no group {name:?}: specify a selector to preview it");
             return Err(Problem::new(Code::GroupNotFound, detail));

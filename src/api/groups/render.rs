@@ -56,19 +56,21 @@ impl GroupChange {
     ) -> Result<PreparedChange, Problem> {
         let GroupChange { group, variables } = self;
         let sets_values = variables.is_some();
-        let renders = sets_values || matches!(group.assign, Assign::Version { .. });
+        let needs_rendering = sets_values || matches!(group.assign, Assign::Version { .. });
         let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
         let (mut hashes, mut new_files) = (None, None);
-        if renders && let Ok(Some(version)) = fleet.version_to_assign(&group) {
+        if needs_rendering && let Ok(Some(version)) = fleet.version_to_assign(&group) {
             let template = match loaded.get(&version.hash) {
                 Some(files) => files.clone(),
                 None => read_files(api, version.hash).await?,
             };
             let files = variables::render(&template, &values)
-                .map_err(|error| refuse(&group.name, &version, &error))?;
+                .map_err(|error| variable_problem(&group.name, &version, &error))?;
             let hash = ConfigHash(config::hash(&files));
             hashes = Some((version.hash, hash));
-            let current = fleet.group(&group.name).and_then(|old| fleet.eventual(old));
+            let current = fleet
+                .group(&group.name)
+                .and_then(|old| fleet.target_version(old));
             if current.is_none_or(|current| current.hash != hash) {
                 if hash != version.hash {
                     check_syntax(&version, files.clone()).await?;
@@ -78,7 +80,7 @@ impl GroupChange {
         }
         // Assignments without variables must keep working during an upgrade.
         let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
-        let proposal = if renders && (is_supported || !values.is_empty()) {
+        let proposal = if needs_rendering && (is_supported || !values.is_empty()) {
             let rendered = Rendered {
                 values,
                 sets_values,
@@ -101,7 +103,9 @@ impl GroupChange {
             version: version @ None,
         } = &mut self.group.assign
         {
-            *version = fleet.configuration(configuration).map(|known| known.newest);
+            *version = fleet
+                .configuration(configuration)
+                .map(|stored| stored.newest);
         }
     }
 }
@@ -121,7 +125,9 @@ impl PreparedChange {
         group: &str,
     ) -> Result<(), Problem> {
         match (&self.new_files, after.group(group)) {
-            (Some((version, files)), Some(group)) if after.eventual(group) == Some(version) => {
+            (Some((version, files)), Some(group))
+                if after.target_version(group) == Some(version) =>
+            {
                 require_components(api, after, group, version, files.clone()).await
             }
             _ => Ok(()),
@@ -137,17 +143,17 @@ async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), Problem>
             name => format!("line {line} of {name}"),
         })
     });
-    let Some(place) = found.await.map_err(|error| read_error(&error))? else {
+    let Some(location) = found.await.map_err(|error| read_error(&error))? else {
         return Ok(());
     };
     let detail = format!(
-        "with these variables, {}@{} has a syntax error in {place}: a value may need quotes",
+        "with these variables, {}@{} has a syntax error in {location}: a value may need quotes",
         version.configuration, version.version
     );
     Err(Problem::at(Code::ValidationFailed, "/variables", detail))
 }
 
-fn refuse(group: &str, version: &VersionRef, error: &VariableError) -> Problem {
+fn variable_problem(group: &str, version: &VersionRef, error: &VariableError) -> Problem {
     let VariableError::Missing(names) = error else {
         return Problem::at(Code::ValidationFailed, "/variables", error);
     };

@@ -181,7 +181,7 @@ pub(crate) struct WouldChange {
 
 impl GroupBody {
     /// Builds the representation of a group from its record and counts.
-    pub(crate) fn of(fleet: &Fleet, group: &Group, numbers: &MemberCounts) -> GroupBody {
+    pub(crate) fn of(fleet: &Fleet, group: &Group, counts: &MemberCounts) -> GroupBody {
         let assignment = group.assignment.as_ref();
         let settled = assignment.and_then(|assignment| assignment.settled.as_ref());
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
@@ -190,16 +190,16 @@ impl GroupBody {
         let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
         let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
         GroupBody {
-            affected: numbers.affected,
+            affected: counts.affected,
             applied_index: None,
             changed_at: rfc3339(group.changed_ms),
             changed_by: group.changed_by.clone(),
             configuration: next.or(settled).map(GroupVersion::of),
-            confirmed: numbers.confirmed,
-            disconnected: numbers.disconnected,
+            confirmed: counts.confirmed,
+            disconnected: counts.disconnected,
             dry_run: None,
-            failed: numbers.failed,
-            matched: numbers.matched,
+            failed: counts.failed,
+            matched: counts.matched,
             name: group.name.clone(),
             next: next.map(GroupVersion::of),
             pace: pace_name(group.pace),
@@ -208,13 +208,13 @@ impl GroupBody {
             quarantined: quarantined.last().map(QuarantineBody::of),
             quarantined_hashes: quarantined
                 .iter()
-                .map(|held| held.version.hash.to_string())
+                .map(|quarantine| quarantine.version.hash.to_string())
                 .collect(),
             revision: group.revision,
             rollout: fleet
                 .open_rollout(&group.name)
                 .map(|open| open.id.to_string()),
-            running: numbers
+            running: counts
                 .running(fleet, group)
                 .into_iter()
                 .map(|(version, agents)| RunningVersion::of(&version, agents))
@@ -256,16 +256,16 @@ impl GroupWindow {
 }
 
 impl QuarantineBody {
-    fn of(held: &Quarantined) -> QuarantineBody {
-        let version = GroupVersion::of(&held.version);
+    fn of(quarantine: &Quarantined) -> QuarantineBody {
+        let version = GroupVersion::of(&quarantine.version);
         QuarantineBody {
-            agents: held.failures,
-            failures: held.failures,
+            agents: quarantine.failures,
+            failures: quarantine.failures,
             hash: version.hash,
-            message: redact::text(held.message()).into_owned(),
+            message: redact::text(quarantine.message()).into_owned(),
             name: version.name,
-            reason: redact::text(&held.reason).into_owned(),
-            since: rfc3339(held.since_ms),
+            reason: redact::text(&quarantine.reason).into_owned(),
+            since: rfc3339(quarantine.since_ms),
             version: version.version,
         }
     }

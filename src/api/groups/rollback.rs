@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::dry_run::ChangeQuery;
-use super::{change_group, current};
+use super::{change_group, current_revision};
 use crate::api::extract::{PathParams, QueryParams, WriteRequest};
 use crate::api::problem::Problem;
 use crate::api::{Api, precondition};
@@ -19,7 +19,7 @@ pub(crate) async fn lift(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current(&api, &name))?;
+    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
     let proposal = Proposal::LiftQuarantine { name, revision };
     change_group(&api, query, write, proposal).await
@@ -32,7 +32,7 @@ pub(crate) async fn revert(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current(&api, &name))?;
+    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
     let proposal = Proposal::RevertGroup { name, revision };
     change_group(&api, query, write, proposal).await

@@ -27,13 +27,13 @@ async fn group_has_all_fields_and_current_counts() {
     app.agent(9, &[("env", "dev")]);
     let version = app.version("edge", "a: 1\n").await;
     let hash = version["hash"].as_str().unwrap();
-    let answer = put(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
-    assert_eq!(answer.ok(201)["affected"], 4);
+    let response = put(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
+    assert_eq!(response.ok(201)["affected"], 4);
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
     app.report_config(agents[2], hash, ConfigStatus::Applying, "");
-    let answer = app.get("/groups/prod").await;
-    let group = answer.ok(200);
+    let response = app.get("/groups/prod").await;
+    let group = response.ok(200);
     let reference = json!({"name": "edge", "version": 1, "hash": hash});
     let expected = json!({
         "name": "prod",
@@ -63,7 +63,10 @@ async fn group_has_all_fields_and_current_counts() {
         "applied_index": group["applied_index"],
     });
     assert_eq!(group, expected);
-    assert_eq!(answer.header("etag"), format!("\"{}\"", group["revision"]));
+    assert_eq!(
+        response.header("etag"),
+        format!("\"{}\"", group["revision"])
+    );
     let list = app.get("/groups").await.ok(200);
     assert_eq!(list["items"][0]["matched"], 4);
     assert_eq!(list["continue"], Value::Null);
@@ -84,10 +87,10 @@ async fn shadowed_group_lists_the_groups_that_have_its_agents() {
         (&response["matched"], &response["taken_by"]),
         (&json!(0), &overlap)
     );
-    let tried = app.get("/groups/other/preview?selector=env=prod").await;
-    assert_eq!(tried.ok(200)["taken_by"], overlap);
-    let tried = app.get("/groups/other/preview?selector=env=prod&priority=2");
-    assert_eq!(tried.await.ok(200)["taken_by"], json!([]));
+    let preview = app.get("/groups/other/preview?selector=env=prod").await;
+    assert_eq!(preview.ok(200)["taken_by"], overlap);
+    let preview = app.get("/groups/other/preview?selector=env=prod&priority=2");
+    assert_eq!(preview.await.ok(200)["taken_by"], json!([]));
 }
 
 #[tokio::test]
@@ -198,8 +201,8 @@ async fn failed_preconditions_prevent_changes() {
     with_header(Method::DELETE, "if-match", tag)
         .await
         .problem(412, "precondition_failed");
-    for odd in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
-        with_header(Method::PUT, "if-match", odd.to_owned())
+    for invalid in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
+        with_header(Method::PUT, "if-match", invalid.to_owned())
             .await
             .problem(400, "invalid_parameter");
     }
@@ -251,15 +254,15 @@ async fn dry_run_reports_affected_agents_and_changes_nothing() {
 #[tokio::test]
 async fn replayed_put_returns_the_group_and_changes_nothing() {
     let app = TestApp::new();
-    let ask = || {
+    let send_put = || {
         app.write(Method::PUT, "/groups/g")
             .header("idempotency-key", "k")
             .json(&json!({"selector": "*"}))
             .send()
     };
-    let first = ask().await.ok(201);
+    let first = send_put().await.ok(201);
     put(&app, "g", json!({"priority": 5})).await.ok(200);
-    let second = ask().await.ok(201);
+    let second = send_put().await.ok(201);
     assert_eq!(first["revision"], second["revision"]);
     assert_eq!(app.get("/groups/g").await.ok(200)["priority"], 5);
 }
@@ -270,11 +273,11 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     let uid = app.agent(1, &[("env", "prod")]);
     app.agent(2, &[("env", "dev")]);
     app.version("edge", "a: 1\n").await;
-    let form = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let warnings =
-        async |form: &Value| put(&app, "prod", form.clone()).await.json()["warnings"].clone();
+        async |body: &Value| put(&app, "prod", body.clone()).await.json()["warnings"].clone();
     assert_eq!(
-        warnings(&form).await,
+        warnings(&body).await,
         json!([]),
         "the agent has reported no files"
     );
@@ -291,7 +294,7 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
                 ..AgentUpdate::default()
             },
         );
-        let found = warnings(&form).await;
+        let found = warnings(&body).await;
         assert!(!found.to_string().contains("hunter2"), "{found}");
         assert_eq!(found.as_array().map(Vec::len), Some(count), "{found}");
         let preview = app
@@ -303,5 +306,5 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     let named = json!({"files": [{"name": "collector.yaml", "body": "a: 1\n"}]});
     let request = app.write(Method::POST, "/configurations/edge/versions");
     request.json(&named).send().await.ok(201);
-    assert_eq!(warnings(&form).await, json!([]));
+    assert_eq!(warnings(&body).await, json!([]));
 }

@@ -26,11 +26,11 @@ fn reported_labels(fleet: &Fleet, group: &Group) -> Option<String> {
                 .to_owned(),
         );
     }
-    let mut trusting = tokens.filter(|token| group.selector.depends_on_reports(&token.labels));
-    let mut names: Vec<_> = trusting.by_ref().take(NAMED_MAX).collect();
+    let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(&token.labels));
+    let mut names: Vec<_> = permissive.by_ref().take(NAMED_MAX).collect();
     names.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<&str> = names.iter().map(|token| &*token.name).collect();
-    let more = if trusting.next().is_some() {
+    let more = if permissive.next().is_some() {
         " and others"
     } else {
         ""

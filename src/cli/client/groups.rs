@@ -156,8 +156,8 @@ pub struct ShowArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |answer| {
-        items(answer, "items")
+    names: |response| {
+        items(response, "items")
             .iter()
             .map(|item| cell(item, "/name"))
             .collect()
@@ -166,26 +166,26 @@ const LIST: Renderers = Renderers {
 
 const DETAILS: Renderers = Renderers {
     text: details_text,
-    names: |answer| vec![cell(answer, "/name")],
+    names: |response| vec![cell(response, "/name")],
 };
 
 const CREATED: Renderers = Renderers {
-    text: |answer, _| put_text(answer, "created"),
+    text: |response, _| put_text(response, "created"),
     names: DETAILS.names,
 };
 
 const CHANGED: Renderers = Renderers {
-    text: |answer, _| put_text(answer, "changed"),
+    text: |response, _| put_text(response, "changed"),
     names: DETAILS.names,
 };
 
 const DRY_RUN: Renderers = Renderers {
-    text: |answer, _| dry_run_text(answer),
-    names: |answer| would_change(answer),
+    text: |response, _| dry_run_text(response),
+    names: |response| would_change(response),
 };
 
 const UNCHANGED: Renderers = Renderers {
-    text: |answer, _| put_text(answer, "unchanged"),
+    text: |response, _| put_text(response, "unchanged"),
     names: DETAILS.names,
 };
 
@@ -194,11 +194,11 @@ pub(super) async fn run(session: &CommandContext, command: GroupsCommand) -> Res
         GroupsCommand::Put(args) => put(session, args).await,
         GroupsCommand::List(args) => {
             let call = Call::get(&["groups"]);
-            let ask = async || {
+            let fetch = async || {
                 let call = call.clone();
                 session.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, ask).await
+            watch::show(session, args.watch, LIST, fetch).await
         }
         GroupsCommand::Preview(args) => actions::preview(session, args).await,
         GroupsCommand::Lift(args) => {
@@ -206,8 +206,8 @@ pub(super) async fn run(session: &CommandContext, command: GroupsCommand) -> Res
         }
         GroupsCommand::Revert(args) => actions::post_action(session, args, &["revert"]).await,
         GroupsCommand::Show(args) => {
-            let ask = async || session.client.get(Call::get(&["groups", &args.name])).await;
-            watch::show(session, args.watch, DETAILS, ask).await
+            let fetch = async || session.client.get(Call::get(&["groups", &args.name])).await;
+            watch::show(session, args.watch, DETAILS, fetch).await
         }
         GroupsCommand::Delete(args) => actions::delete(session, args).await,
     }
@@ -223,24 +223,24 @@ async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         .with("dry_run", args.dry_run.then_some(true))
         .at_revision(revision)
         .body(Body::Json(body));
-    let mut answer = session.client.call(call).await?;
+    let mut response = session.client.call(call).await?;
     if args.dry_run
         && session.output.is_human_readable()
         && let Some(before) = &before
     {
-        answer.body["from"] = before["settled"].clone();
+        response.body["from"] = before["settled"].clone();
     }
-    let view = match answer.status {
+    let renderers = match response.status {
         _ if args.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,
-        _ if before.is_some_and(|before| is_same(&before, &answer.body)) => UNCHANGED,
+        _ if before.is_some_and(|before| has_same_settings(&before, &response.body)) => UNCHANGED,
         _ => CHANGED,
     };
-    session.show(&answer.body, view)
+    session.show(&response.body, renderers)
 }
 
 /// Returns whether the group's settings are unchanged.
-fn is_same(before: &Value, after: &Value) -> bool {
+fn has_same_settings(before: &Value, after: &Value) -> bool {
     let fields = ["selector", "priority", "configuration", "pace", "variables"];
     fields
         .iter()
@@ -290,7 +290,7 @@ fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
     Ok(Value::Object(body))
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "NAME",
         "PRIORITY",
@@ -304,7 +304,7 @@ fn list_text(answer: &Value, options: &RenderOptions) -> String {
     if options.is_wide {
         head.extend(["PACE", "SETTLED", "NEXT", "CHANGED", "BY"]);
     }
-    let rows = items(answer, "items").iter().map(|group| {
+    let rows = items(response, "items").iter().map(|group| {
         let mut row = vec![
             cell(group, "/name"),
             cell(group, "/priority"),
@@ -458,9 +458,9 @@ fn warnings_text(group: &Value) -> String {
     lines.collect()
 }
 
-fn put_text(group: &Value, what: &str) -> String {
+fn put_text(group: &Value, verb: &str) -> String {
     format!(
-        "{} {what}: {}\n\
+        "{} {verb}: {}\n\
          configuration  {}\n\
          agents         {}\n{}{}{}",
         cell(group, "/name"),
@@ -476,8 +476,8 @@ fn put_text(group: &Value, what: &str) -> String {
 }
 
 /// The line that explains a group without agents.
-fn hint(answer: &Value) -> String {
-    empty::reason(answer).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
+fn hint(response: &Value) -> String {
+    empty::reason(response).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
 }
 
 #[cfg(test)]

@@ -58,14 +58,14 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
         .collect();
     let mut after = None;
     while !groups.is_empty() {
-        let stride: Vec<_> = fleet.agents(after).take(STRIDE).collect();
-        for record in &stride {
+        let chunk: Vec<_> = fleet.agents(after).take(STRIDE).collect();
+        for record in &chunk {
             add_member(&mut groups, fleet, record, now_ms);
         }
-        if stride.len() < STRIDE {
+        if chunk.len() < STRIDE {
             break;
         }
-        after = stride.last().map(|record| record.uid);
+        after = chunk.last().map(|record| record.uid);
         tokio::task::yield_now().await;
     }
     for census in groups.values_mut() {
@@ -105,7 +105,7 @@ fn add_member(
     };
     let session = fleet.valid_session(record);
     let placement = fleet.placement_in(&group.name, record, candidate.hash);
-    if is_stale(record, candidate) {
+    if has_stale_failure(record, candidate) {
         census.stale.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
@@ -145,23 +145,23 @@ fn member_progress(
     let stage = open.stage_of(record);
     // Bad health from before a resumption no longer counts toward the gate, but it is not a confirmation.
     let opened = stage.and_then(|stage| open.stages.get(stage));
-    let is_broken = opened
+    let broke_before_resume = opened
         .zip(record.health.as_ref())
         .is_some_and(|(stage, health)| {
             !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
         });
     let has_failed = has_failed
-        || is_broken && record.config.has_seen(hash)
+        || broke_before_resume && record.config.has_seen(hash)
         || opened
             .or(open.stages.first())
             .is_some_and(|stage| is_inconclusive(record, stage.opened_ms))
             && is_confirmed(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
-    let is_earlier = candidate.is_some_and(|candidate| match stage {
+    let is_in_earlier_batch = candidate.is_some_and(|candidate| match stage {
         Some(stage) => stage + 1 < open.stages.len(),
         None => fleet.placement_in(&open.group, record, hash) < candidate.base,
     });
-    let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
+    let deadline_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     MemberProgress {
         is_connected: session.is_some(),
         has_seen: record.config.has_seen(hash),
@@ -170,7 +170,7 @@ fn member_progress(
         has_failed,
         is_unhealthy,
         stage,
-        is_late: is_earlier || now_ms > ends_ms,
+        is_late: is_in_earlier_batch || now_ms > deadline_ms,
     }
 }
 
@@ -196,7 +196,7 @@ fn status(
 
 /// Returns the status of a disconnected member.
 ///
-/// It only counts if it received the version and left during the current batch, since the version
+/// The member only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
 ///
 /// While the first batch is open, its agents keep their places if they may have received the version.
@@ -207,27 +207,28 @@ fn status_of_absent(
     placement: u64,
 ) -> Option<MemberStatus> {
     let left_ms = record.released.map(|released| released.at_ms);
-    let is_gone = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
+    let left_before_batch = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
     let reason = record.released.map(|released| released.reason);
-    let counts = if placement < FIRST_BATCH_THRESHOLD && candidate.base == 0 {
+    let is_counted = if placement < FIRST_BATCH_THRESHOLD && candidate.base == 0 {
         record.config.has_seen(candidate.hash)
             || matches!(reason, None | Some(ReleaseReason::OwnerDied))
     } else {
-        record.config.has_seen(candidate.hash) && !is_gone
+        record.config.has_seen(candidate.hash) && !left_before_batch
     };
-    if candidate.size == 0 || !counts {
+    if candidate.size == 0 || !is_counted {
         return None;
     }
-    let is_done = is_confirmed(record, candidate.hash) && reason == Some(ReleaseReason::Goodbye);
+    let left_confirmed =
+        is_confirmed(record, candidate.hash) && reason == Some(ReleaseReason::Goodbye);
     Some(match candidate.failed.contains(&record.uid) {
         true => MemberStatus::Failed,
-        false if is_done => MemberStatus::Confirmed,
+        false if left_confirmed => MemberStatus::Confirmed,
         false => MemberStatus::Gone,
     })
 }
 
-/// Returns the unhealthy period of an agent that has the version, if it began after the offer and after its batch
-/// or stage was opened. Earlier problems are not caused by the version.
+/// Returns the unhealthy period of an agent that has the version, if the period began after the offer and after the
+/// agent's batch or stage was opened. Earlier problems are not caused by the version.
 fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
@@ -240,8 +241,8 @@ fn unhealthy_period(
     }
     let stage = open.and_then(|open| open.stages.get(open.stage_of(record)?));
     let opened_ms = stage.map_or(candidate.opened_ms, |stage| stage.counted_since_ms);
-    let is_opened = opened_ms > 0 && health.since_ms >= opened_ms;
-    (is_opened && record.config.has_seen(candidate.hash)).then_some(UnhealthyPeriod {
+    let began_after_opening = opened_ms > 0 && health.since_ms >= opened_ms;
+    (began_after_opening && record.config.has_seen(candidate.hash)).then_some(UnhealthyPeriod {
         since_ms: health.since_ms,
         fence: session.fence,
     })
@@ -255,7 +256,7 @@ fn is_inconclusive(record: &AgentRecord, opened_ms: u64) -> bool {
         && health.is_some_and(|health| health.precedes_offer && health.since_ms >= opened_ms)
 }
 
-fn is_stale(record: &AgentRecord, candidate: &Candidate) -> bool {
+fn has_stale_failure(record: &AgentRecord, candidate: &Candidate) -> bool {
     record.config.failed_hash == Some(candidate.hash) && !candidate.failed.contains(&record.uid)
 }
 

@@ -27,7 +27,7 @@ pub struct HealthWatch {
 
 impl HealthWatch {
     /// Updates the set of unhealthy agents. Returns those that have been unhealthy for `limit_ms`,
-    /// and the time at which the next one reaches it.
+    /// and the time at which the next agent reaches that limit.
     pub fn observe(
         &mut self,
         unhealthy: &[(InstanceUid, UnhealthyPeriod)],
@@ -37,14 +37,14 @@ impl HealthWatch {
         let before = std::mem::take(&mut self.seen);
         let (mut lasting, mut next_ms) = (Vec::new(), None);
         for (uid, period) in unhealthy {
-            let known = before.get(uid).filter(|(known, _)| known == period);
-            let from_ms = known.map_or(now_ms, |(_, from_ms)| *from_ms);
+            let tracked = before.get(uid).filter(|(tracked, _)| tracked == period);
+            let from_ms = tracked.map_or(now_ms, |(_, from_ms)| *from_ms);
             self.seen.insert(*uid, (*period, from_ms));
-            let ends_ms = from_ms.saturating_add(limit_ms);
-            if now_ms >= ends_ms {
+            let deadline_ms = from_ms.saturating_add(limit_ms);
+            if now_ms >= deadline_ms {
                 lasting.push(*uid);
             } else {
-                next_ms = Some(next_ms.map_or(ends_ms, |next: u64| next.min(ends_ms)));
+                next_ms = Some(next_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
             }
         }
         (lasting, next_ms)

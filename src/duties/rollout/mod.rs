@@ -66,7 +66,9 @@ struct GroupWatch {
 impl GroupWatch {
     /// Plans a step of slow start, and remembers since when the batch of this revision has been complete.
     fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
-        let complete = self.complete.filter(|(seen, _)| *seen == revision);
+        let complete = self
+            .complete
+            .filter(|(seen_revision, _)| *seen_revision == revision);
         let complete_since_ms = complete.map(|(_, since_ms)| since_ms);
         let decision = plan(&PlannerInput {
             complete_since_ms,
@@ -88,7 +90,7 @@ impl GroupWatch {
     /// It never shrinks during a rollout. Otherwise the restart of a node or proxy would turn a few
     /// tolerated failures into a quarantine.
     fn size(&mut self, hash: ConfigHash, connected: u32) -> u32 {
-        let peak = self.peak.filter(|(of, _)| *of == hash);
+        let peak = self.peak.filter(|(peak_hash, _)| *peak_hash == hash);
         let size = peak.map_or(connected, |(_, peak)| peak.max(connected));
         self.peak = Some((hash, size));
         size
@@ -99,19 +101,20 @@ impl GroupWatch {
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
     let watched_since_ms = server.consensus.fleet_time_ms();
-    let (mut seen, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
+    let (mut state, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
     let mut transitions = Transitions::new(&server.consensus.view().fleet);
     loop {
         transitions.count(&server.consensus.view().fleet);
         quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
-        let (until_ms, took) = round(&lease, &mut seen, watched_since_ms).await;
-        let rest = ROUND_PAUSE.max(took.saturating_mul(REST_FACTOR));
+        let (until_ms, elapsed) = round(&lease, &mut state, watched_since_ms).await;
+        let rest = ROUND_PAUSE.max(elapsed.saturating_mul(REST_FACTOR));
         tokio::time::sleep(rest).await;
         let now_ms = server.consensus.fleet_time_ms();
-        let left = until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
+        let remaining =
+            until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
         tokio::select! {
             () = server.changes.next_rollout() => {}
-            () = tokio::time::sleep(left.unwrap_or(Duration::MAX)), if left.is_some() => {}
+            () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
         }
     }
 }
@@ -123,7 +126,7 @@ pub async fn perform(lease: LeaseGuard) {
 /// minutes.
 async fn round(
     lease: &LeaseGuard,
-    seen: &mut RoundState,
+    state: &mut RoundState,
     watched_since_ms: u64,
 ) -> (Option<u64>, Duration) {
     let server = lease.server();
@@ -131,17 +134,17 @@ async fn round(
     let fleet = &view.fleet;
     let now_ms = server.consensus.fleet_time_ms();
     if fleet.candidates(now_ms).next().is_none() && fleet.open_rollouts().next().is_none() {
-        seen.groups.clear();
+        state.groups.clear();
         return (None, Duration::ZERO);
     }
     let began_ms = server.clock.boot_ms();
     let groups = census::take(fleet, now_ms).await;
-    let took = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
+    let elapsed = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
     let now_ms = server.consensus.fleet_time_ms();
-    seen.groups.retain(|name, _| groups.contains_key(name));
-    let mut wake: Option<u64> = None;
+    state.groups.retain(|name, _| groups.contains_key(name));
+    let mut wake_ms: Option<u64> = None;
     for (name, census) in &groups {
-        let watch = seen.groups.entry(Arc::clone(name)).or_default();
+        let watch = state.groups.entry(Arc::clone(name)).or_default();
         let until_ms = advance_group(
             lease,
             fleet,
@@ -151,12 +154,12 @@ async fn round(
             now_ms,
         )
         .await;
-        wake = [wake, until_ms].into_iter().flatten().min();
+        wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     }
     let until_ms =
-        progress::propose_progress(lease, fleet, &groups, &mut seen.noted_ms, now_ms).await;
-    wake = [wake, until_ms].into_iter().flatten().min();
-    (wake, took)
+        progress::propose_progress(lease, fleet, &groups, &mut state.noted_ms, now_ms).await;
+    wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
+    (wake_ms, elapsed)
 }
 
 /// Advances the rollout of one group. Returns the time of the next check.
@@ -176,7 +179,7 @@ async fn advance_group(
         .open_rollout_to(name, candidate.hash)
         .map(|open| &**open);
     let since_ms = candidate.opened_at_ms.max(watched_since_ms);
-    let ends_ms = since_ms.saturating_add(timeout_ms);
+    let deadline_ms = since_ms.saturating_add(timeout_ms);
     let is_counting = candidate
         .settled_at_ms
         .is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
@@ -184,14 +187,14 @@ async fn advance_group(
     let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
     let members = watch.size(candidate.hash, census.connected);
     // The timeout gives slow collectors the time to withdraw their failures.
-    let is_hopeless = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
-        && fleet.has_own_failure(group, candidate);
+    let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
+        && fleet.has_non_guest_failure(group, candidate);
     let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
     let decision = if is_counting
         && let Some(count) = failures_to_count(fleet, group, candidate, members, lasting)
     {
         Decision::Move(count)
-    } else if is_hopeless && now_ms >= ends_ms {
+    } else if all_failed && now_ms >= deadline_ms {
         Decision::Move(RolloutMove::Fail)
     } else if candidate.settled_at_ms.is_some() {
         planner::wait(None, false)
@@ -228,12 +231,12 @@ async fn advance_group(
         Decision::Move(to) => {
             let retried = retried_agents(open, census, &to);
             // The effect of the step wakes the duty again.
-            let is_done = carry_out(lease, rollout, candidate.hash, &retried, to).await;
+            let is_done = execute_step(lease, rollout, candidate.hash, &retried, to).await;
             return (!is_done).then_some(now_ms + RETRY_MS);
         }
     };
-    let fails_ms = is_hopeless.then_some(ends_ms);
-    let checks = [until_ms, next_ms, census.staged.next_ms, fails_ms];
+    let fail_at_ms = all_failed.then_some(deadline_ms);
+    let checks = [until_ms, next_ms, census.staged.next_ms, fail_at_ms];
     checks.into_iter().flatten().min()
 }
 
@@ -245,11 +248,11 @@ fn have_all_failed(
     members: u32,
 ) -> bool {
     let have_failed = match open.stages.last().zip(census.staged.stages.last()) {
-        Some((stage, seen)) => {
+        Some((stage, observed)) => {
             let counted = stage.counted.failed.saturating_add(stage.counted.unhealthy);
             stage.state == StageState::Running
-                && seen.outstanding == 0
-                && counted >= seen.tally.agents.max(1)
+                && observed.outstanding == 0
+                && counted >= observed.tally.agents.max(1)
         }
         None => {
             let agents = census.tally.agents.max(members).max(1);
@@ -261,7 +264,7 @@ fn have_all_failed(
     have_failed && open.state == RolloutState::Running
 }
 
-/// The failures to count: agents that stay unhealthy, or none if a gate has reached its limit already.
+/// Returns a `Count` step if uncounted agents have stayed unhealthy, or a gate has already reached its limit.
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
@@ -271,13 +274,13 @@ fn failures_to_count(
 ) -> Option<RolloutMove> {
     unhealthy.retain(|uid| fleet.counts_failure(group, candidate, *uid));
     unhealthy.truncate(FORGET_MAX);
-    let is_over = fleet.exceeded_gate(group, candidate, members).is_some();
-    let is_due = is_over || !unhealthy.is_empty();
-    let is_known = fleet.meta().feature_level >= SAFETY_LEVEL;
-    (is_due && is_known).then_some(RolloutMove::Count { unhealthy, members })
+    let is_gate_exceeded = fleet.exceeded_gate(group, candidate, members).is_some();
+    let is_due = is_gate_exceeded || !unhealthy.is_empty();
+    let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
+    (is_due && is_supported).then_some(RolloutMove::Count { unhealthy, members })
 }
 
-/// Returns the agents that failed with the version in an earlier rollout, and that a step offers it to again.
+/// Returns the agents that a step covers and that failed with the same version in an earlier rollout.
 fn retried_agents(
     open: Option<&RolloutRecord>,
     census: &Census,
@@ -306,8 +309,8 @@ fn retried_agents(
     reached.map(|(_, uid)| *uid).collect()
 }
 
-/// Clears the failures of the retried agents, then takes a step. Returns `false` if it should be repeated.
-async fn carry_out(
+/// Clears the failures of the retried agents, then takes a step. Returns `false` if the step should be retried.
+async fn execute_step(
     lease: &LeaseGuard,
     rollout: &Rollout,
     hash: ConfigHash,
@@ -335,8 +338,8 @@ async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
     match lease.propose(proposal).await {
         Ok(committed) => {
             let outcome = committed.outcome;
-            let moved = matches!(outcome, Outcome::Rejected(Rejection::StaleRollout(_)));
-            if outcome != Outcome::Done && !moved {
+            let is_stale = matches!(outcome, Outcome::Rejected(Rejection::StaleRollout(_)));
+            if outcome != Outcome::Done && !is_stale {
                 tracing::error!(group = name, ?outcome, "a rollout step was rejected");
             }
             true

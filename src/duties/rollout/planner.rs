@@ -1,6 +1,6 @@
 //! Plans the next step of a rollout, as a pure function of the members' status and time.
 //!
-//! An operator's plan names its batches, as stages. Without one, this module chooses them.
+//! An operator's plan names its batches, as stages. Without a plan, this module chooses the batches.
 //!
 //! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
 //! When a batch is complete, the number of covered agents grows by the share of the batch that
@@ -147,24 +147,24 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
 /// Decides when the rollout grows, and to how many agents.
 fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     let total = input.members.len();
-    let batch = count(input);
-    let ends_ms = input.since_ms.saturating_add(input.timeout_ms);
+    let batch = count_batch(input);
+    let deadline_ms = input.since_ms.saturating_add(input.timeout_ms);
     let is_opened = input.candidate.size > 0;
-    let is_over = is_opened && input.now_ms >= ends_ms;
-    if batch.waiting > 0 && !is_over {
-        return wait(Some(ends_ms), false);
+    let is_timed_out = is_opened && input.now_ms >= deadline_ms;
+    if batch.waiting > 0 && !is_timed_out {
+        return wait(Some(deadline_ms), false);
     }
     if total == 0 {
         return wait(None, true);
     }
-    let quiet_ms = ends_ms.min(input.since_ms.saturating_add(QUIET_MS));
-    if is_opened && batch.added > 0 && batch.added_reached == 0 && input.now_ms < quiet_ms {
-        return wait(Some(quiet_ms), false);
+    let quiet_until_ms = deadline_ms.min(input.since_ms.saturating_add(QUIET_MS));
+    if is_opened && batch.added > 0 && batch.added_reached == 0 && input.now_ms < quiet_until_ms {
+        return wait(Some(quiet_until_ms), false);
     }
     if batch.covered == total && is_opened {
         let any_member = |status| input.members.iter().any(|member| member.status == status);
-        if any_member(MemberStatus::NotPolled) && !is_over {
-            return wait(Some(ends_ms), true);
+        if any_member(MemberStatus::NotPolled) && !is_timed_out {
+            return wait(Some(deadline_ms), true);
         }
         // A version that no agent runs is untested and must not settle.
         return if any_member(MemberStatus::Confirmed) {
@@ -173,15 +173,15 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
             wait(None, true)
         };
     }
-    let target = target(&batch, total, is_opened, is_over).min(total);
+    let target = target(&batch, total, is_opened, is_timed_out).min(total);
     if target <= batch.covered {
-        return wait((is_opened && !is_over).then_some(ends_ms), true);
+        return wait((is_opened && !is_timed_out).then_some(deadline_ms), true);
     }
     if is_opened {
         let since_ms = input.complete_since_ms.unwrap_or(input.now_ms);
-        let pause_ms = since_ms.saturating_add(PAUSE_MS);
-        if input.now_ms < pause_ms {
-            return wait(Some(pause_ms), true);
+        let pause_until_ms = since_ms.saturating_add(PAUSE_MS);
+        if input.now_ms < pause_until_ms {
+            return wait(Some(pause_until_ms), true);
         }
     }
     Decision::Move(RolloutMove::Window {
@@ -197,7 +197,7 @@ pub(super) fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
     }
 }
 
-fn count(input: &PlannerInput<'_>) -> BatchCounts {
+fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
     let below = |limit: u64| {
         input
             .members
@@ -225,22 +225,22 @@ fn count(input: &PlannerInput<'_>) -> BatchCounts {
 ///
 /// Agents that never polled are replaced, because they did not receive the version. Agents that
 /// received it and went silent are not. A small group tries one agent at a time until one confirms.
-fn target(batch: &BatchCounts, total: usize, is_opened: bool, is_over: bool) -> usize {
-    let first = if total < SMALL_GROUP { 1 } else { FIRST_BATCH };
+fn target(batch: &BatchCounts, total: usize, is_opened: bool, is_timed_out: bool) -> usize {
+    let first_size = if total < SMALL_GROUP { 1 } else { FIRST_BATCH };
     if !is_opened || batch.covered == 0 {
-        return first;
+        return first_size;
     }
-    let earned = (batch.covered * batch.confirmed).div_ceil(batch.evaluated.max(1));
+    let growth = (batch.covered * batch.confirmed).div_ceil(batch.evaluated.max(1));
     let none_polled = batch.added > 0 && batch.added_reached == 0;
-    if earned == 0 && batch.covered < FIRST_BATCH {
-        return batch.covered + usize::from(is_over || none_polled);
+    if growth == 0 && batch.covered < FIRST_BATCH {
+        return batch.covered + usize::from(is_timed_out || none_polled);
     }
-    let left = match batch.added {
-        0 if is_over => FIRST_BATCH,
+    let replacements = match batch.added {
+        0 if is_timed_out => FIRST_BATCH,
         added if none_polled => added,
         _ => 0,
     };
-    (batch.covered + earned.max(left)).max(FIRST_BATCH)
+    (batch.covered + growth.max(replacements)).max(FIRST_BATCH)
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub struct ProgressCounts {
 /// One member's progress with the version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberProgress {
-    /// It is connected.
+    /// The member is connected.
     pub is_connected: bool,
     /// It was sent the version, or reports it.
     pub has_seen: bool,
@@ -48,7 +48,7 @@ pub struct MemberProgress {
     pub is_confirmed: bool,
     /// It counts as failed.
     pub has_failed: bool,
-    /// Its time to confirm is over.
+    /// Its confirmation timeout has expired.
     pub is_late: bool,
     /// It has become unhealthy with the version.
     pub is_unhealthy: bool,
@@ -70,35 +70,37 @@ impl ProgressCounts {
     }
 
     /// Returns the new counters of a rollout or a stage.
-    fn counts(self, known: RolloutCounts, state: RolloutState) -> RolloutCounts {
+    fn counts(self, stored: RolloutCounts, state: RolloutState) -> RolloutCounts {
         // Keep the highest counts while agents are leaving the version.
-        let least = if state == RolloutState::RollingBack {
-            known
+        let floor = if state == RolloutState::RollingBack {
+            stored
         } else {
             RolloutCounts::default()
         };
         RolloutCounts {
-            agents: self.agents.max(least.agents),
-            confirmed: self.confirmed.max(least.confirmed),
-            silent: self.silent.max(least.silent),
-            ..known
+            agents: self.agents.max(floor.agents),
+            confirmed: self.confirmed.max(floor.confirmed),
+            silent: self.silent.max(floor.silent),
+            ..stored
         }
     }
 }
 
 /// Returns the progress of the opened stages, or nothing if it has not changed.
-fn stage_notes(known: &RolloutRecord, census: &Census) -> Vec<StageNote> {
-    let noted = known.stages.iter().map(|stage| StageNote {
+fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
+    let noted = open.stages.iter().map(|stage| StageNote {
         counts: stage.counts,
         disconnected: stage.counted.disconnected,
     });
     let notes: Vec<_> = noted
         .clone()
         .zip(&census.staged.stages)
-        .map(|(noted, seen)| StageNote {
-            counts: seen.tally.counts(noted.counts, known.state),
+        .map(|(noted, observed)| StageNote {
+            counts: observed.tally.counts(noted.counts, open.state),
             // A gate that has fired keeps its reading.
-            disconnected: known.gate.map_or(seen.disconnected, |_| noted.disconnected),
+            disconnected: open
+                .gate
+                .map_or(observed.disconnected, |_| noted.disconnected),
         })
         .collect();
     if noted.eq(notes.iter().copied()) {
@@ -120,17 +122,17 @@ enum WaitingFor {
 }
 
 /// Determines what an open rollout is waiting for. `settled_ms` is when its version settled.
-fn wait(
-    known: &RolloutRecord,
+fn waiting_for(
+    open: &RolloutRecord,
     tally: ProgressCounts,
     settled_ms: Option<u64>,
     (timeout_ms, now_ms): (u64, u64),
 ) -> WaitingFor {
-    let (from_ms, is_done) = match known.state {
+    let (from_ms, is_done) = match open.state {
         // A version that no connected agent runs has not succeeded.
         RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
         RolloutState::RollingBack if tally.holding == 0 => return WaitingFor::Nothing,
-        RolloutState::RollingBack => (Some(known.changed_at_ms), true),
+        RolloutState::RollingBack => (Some(open.changed_at_ms), true),
         RolloutState::Paused
         | RolloutState::Succeeded
         | RolloutState::RolledBack
@@ -140,21 +142,21 @@ fn wait(
     let Some(from_ms) = from_ms else {
         return WaitingFor::AgentsOrOperator;
     };
-    let ends_ms = from_ms.saturating_add(timeout_ms);
-    match (now_ms > ends_ms, is_done) {
-        (false, _) => WaitingFor::Time(ends_ms.saturating_add(1)),
+    let deadline_ms = from_ms.saturating_add(timeout_ms);
+    match (now_ms > deadline_ms, is_done) {
+        (false, _) => WaitingFor::Time(deadline_ms.saturating_add(1)),
         (true, true) => WaitingFor::Nothing,
         (true, false) => WaitingFor::AgentsOrOperator,
     }
 }
 
 /// When the version of an open rollout settled in its group.
-fn settled_ms(fleet: &Fleet, known: &RolloutRecord) -> Option<u64> {
-    let candidate = fleet.rollout(&known.group)?.candidate.as_ref();
-    let candidate = candidate.filter(|candidate| candidate.hash == known.to.hash);
+fn settled_ms(fleet: &Fleet, open: &RolloutRecord) -> Option<u64> {
+    let candidate = fleet.rollout(&open.group)?.candidate.as_ref();
+    let candidate = candidate.filter(|candidate| candidate.hash == open.to.hash);
     let at_ms = candidate.and_then(|candidate| candidate.settled_at_ms);
-    let is_settled = fleet.has_settled(known);
-    is_settled.then(|| at_ms.unwrap_or(known.changed_at_ms))
+    let is_settled = fleet.has_settled(open);
+    is_settled.then(|| at_ms.unwrap_or(open.changed_at_ms))
 }
 
 /// Proposes the changed progress of all open rollouts. Returns the time of the next check.
@@ -167,22 +169,22 @@ pub async fn propose_progress(
 ) -> Option<u64> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
     let (mut notes, mut wake) = (Vec::new(), None::<u64>);
-    for known in fleet.open_rollouts() {
-        let Some(census) = groups.get(&known.group) else {
+    for open in fleet.open_rollouts() {
+        let Some(census) = groups.get(&open.group) else {
             continue;
         };
-        let settled_ms = settled_ms(fleet, known);
-        let wait = wait(known, census.tally, settled_ms, (timeout_ms, now_ms));
-        if let WaitingFor::Time(until_ms) = wait {
+        let settled_ms = settled_ms(fleet, open);
+        let waiting_for = waiting_for(open, census.tally, settled_ms, (timeout_ms, now_ms));
+        if let WaitingFor::Time(until_ms) = waiting_for {
             wake = Some(wake.map_or(until_ms, |wake| wake.min(until_ms)));
         }
-        let counts = census.tally.counts(known.counts, known.state);
-        let stages = stage_notes(known, census);
-        let is_over = wait == WaitingFor::Nothing;
-        if is_over || counts != known.counts || !stages.is_empty() {
+        let counts = census.tally.counts(open.counts, open.state);
+        let stages = stage_notes(open, census);
+        let is_over = waiting_for == WaitingFor::Nothing;
+        if is_over || counts != open.counts || !stages.is_empty() {
             notes.push(RolloutNote {
-                rollout: known.id,
-                seen: known.state,
+                rollout: open.id,
+                seen: open.state,
                 counts,
                 is_over,
                 stages,
@@ -197,13 +199,13 @@ pub async fn propose_progress(
         return Some(wake.map_or(due_ms, |wake| wake.min(due_ms)));
     }
     *noted_ms = now_ms;
-    let is_more = notes.len() > ROLLOUT_NOTES_MAX;
+    let has_more = notes.len() > ROLLOUT_NOTES_MAX;
     // Finished rollouts go first, because they need no space in later entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
     let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
-    let again_ms = (is_more || !is_done).then_some(now_ms + RETRY_MS);
-    [wake, again_ms].into_iter().flatten().min()
+    let retry_ms = (has_more || !is_done).then_some(now_ms + RETRY_MS);
+    [wake, retry_ms].into_iter().flatten().min()
 }
 
 #[cfg(test)]
@@ -293,48 +295,54 @@ pub(super) mod tests {
     #[test]
     fn rollout_finishes_after_the_timeout_if_an_agent_runs_it() {
         let running = record(RolloutState::Running);
-        let at = |tally, settled_ms, now_ms| wait(&running, tally, settled_ms, (60, now_ms));
-        let (empty, mut some) = (ProgressCounts::default(), ProgressCounts::default());
-        some.connected = 2;
+        let at = |tally, settled_ms, now_ms| waiting_for(&running, tally, settled_ms, (60, now_ms));
+        let (empty, mut populated) = (ProgressCounts::default(), ProgressCounts::default());
+        populated.connected = 2;
         assert_eq!(
             at(empty, None, 900),
             WaitingFor::AgentsOrOperator,
             "it has not settled"
         );
-        assert_eq!(at(some, Some(100), 160), WaitingFor::Time(161));
+        assert_eq!(at(populated, Some(100), 160), WaitingFor::Time(161));
         assert_eq!(
-            at(some, Some(100), 161),
+            at(populated, Some(100), 161),
             WaitingFor::AgentsOrOperator,
             "no agent runs it"
         );
         assert_eq!(at(empty, Some(100), 161), WaitingFor::Nothing);
-        some.confirmed = 1;
-        assert_eq!(at(some, Some(100), 161), WaitingFor::Nothing);
+        populated.confirmed = 1;
+        assert_eq!(at(populated, Some(100), 161), WaitingFor::Nothing);
         let paused = record(RolloutState::Paused);
         assert_eq!(
-            wait(&paused, some, Some(100), (60, 900)),
+            waiting_for(&paused, populated, Some(100), (60, 900)),
             WaitingFor::AgentsOrOperator
         );
     }
 
     #[test]
     fn rollback_finishes_when_no_connected_agent_has_the_version() {
-        let back = record(RolloutState::RollingBack);
+        let rolling_back = record(RolloutState::RollingBack);
         let mut tally = ProgressCounts {
             agents: 9,
             confirmed: 2,
             holding: 1,
             ..ProgressCounts::default()
         };
-        assert_eq!(wait(&back, tally, None, (60, 160)), WaitingFor::Time(161));
         assert_eq!(
-            wait(&back, tally, None, (60, 161)),
+            waiting_for(&rolling_back, tally, None, (60, 160)),
+            WaitingFor::Time(161)
+        );
+        assert_eq!(
+            waiting_for(&rolling_back, tally, None, (60, 161)),
             WaitingFor::Nothing,
             "it may be stuck"
         );
         tally.holding = 0;
-        assert_eq!(wait(&back, tally, None, (60, 101)), WaitingFor::Nothing);
-        let counts = tally.counts(back.counts, back.state);
+        assert_eq!(
+            waiting_for(&rolling_back, tally, None, (60, 101)),
+            WaitingFor::Nothing
+        );
+        let counts = tally.counts(rolling_back.counts, rolling_back.state);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }
 }

@@ -24,15 +24,19 @@ impl QuarantineTracker {
         let before = self.seen.take();
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
         for rollout in fleet.rollouts() {
-            for held in &rollout.quarantined {
-                let key = (rollout.group.clone(), held.version.hash, held.since_ms);
+            for quarantine in &rollout.quarantined {
+                let key = (
+                    rollout.group.clone(),
+                    quarantine.version.hash,
+                    quarantine.since_ms,
+                );
                 let is_new = match &before {
                     Some(before) => !before.contains(&key),
-                    None => held.since_ms.saturating_add(RECENT_MS) > wall_ms,
+                    None => quarantine.since_ms.saturating_add(RECENT_MS) > wall_ms,
                 };
                 seen.insert(key);
                 if is_new {
-                    new.push((rollout.group.clone(), held.clone()));
+                    new.push((rollout.group.clone(), quarantine.clone()));
                 }
             }
         }
@@ -42,11 +46,11 @@ impl QuarantineTracker {
 
     /// Warns of each quarantine that is new.
     pub fn log_new(&mut self, fleet: &Fleet, wall_ms: u64) {
-        for (group, held) in self.take_new(fleet, wall_ms) {
+        for (group, quarantine) in self.take_new(fleet, wall_ms) {
             tracing::warn!(
                 group = &*group,
-                version = %format_args!("{}@{}", held.version.configuration, held.version.version),
-                reason = &*redact::text(&held.reason),
+                version = %format_args!("{}@{}", quarantine.version.configuration, quarantine.version.version),
+                reason = &*redact::text(&quarantine.reason),
                 "a configuration is quarantined: too many agents of the group failed with it"
             );
         }

@@ -20,22 +20,22 @@ pub(crate) struct StageCensus {
 /// The members of one stage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StageTally {
-    /// All of them, connected or not.
+    /// All members, connected or not.
     pub(super) members: u32,
     pub(super) tally: ProgressCounts,
-    /// Those that are connected and have confirmed.
+    /// Members that are connected and have confirmed.
     pub(super) running: u32,
-    /// Those whose answer is expected.
+    /// Members whose answer is expected.
     pub(super) outstanding: u32,
-    /// Those that are connected and still have to be sent the version.
+    /// Members that are connected and still have to be sent the version.
     pub(super) unsent: u32,
-    /// Those that are disconnected because their node has died or shut down.
+    /// Members that are disconnected because their node has died or shut down.
     pub(super) displaced: u32,
-    /// Those that are unhealthy with the version, but do not count as failed yet.
+    /// Members that are unhealthy with the version, but do not count as failed yet.
     pub(super) newly_unhealthy: u32,
-    /// Those that lost their connection after they were sent the version.
+    /// Members that lost their connection after they were sent the version.
     pub(super) lost: u32,
-    /// Those lost agents that have stayed away.
+    /// Lost members that have stayed away.
     pub(super) disconnected: u32,
 }
 
@@ -48,8 +48,8 @@ impl StageCensus {
         }
     }
 
-    /// Counts a member. One that has the version outside all stages counts toward the gates of the current stage, but
-    /// cannot confirm it.
+    /// Counts a member. A member outside all stages that has the version counts toward the current stage's gates, but
+    /// cannot confirm that stage.
     pub(super) fn add(
         &mut self,
         fleet: &Fleet,
@@ -75,12 +75,12 @@ impl StageCensus {
         else {
             return;
         };
-        let left_before = record.session.is_none()
+        let left_before_stage = record.session.is_none()
             && record
                 .released
-                .is_none_or(|left| left.wall_ms < opened.opened_ms);
+                .is_none_or(|release| release.wall_ms < opened.opened_ms);
         stage.members += u32::from(member.stage.is_some());
-        if member.stage.is_some() && !left_before {
+        if member.stage.is_some() && !left_before_stage {
             stage.tally.add(member);
             stage.running += u32::from(member.is_connected && member.is_confirmed);
             stage.unsent +=
@@ -91,10 +91,10 @@ impl StageCensus {
         );
 
         // The agents of a node that has died or shut down are about to connect to another one.
-        let left = record
-            .released
-            .filter(|left| record.session.is_none() && left.at_ms >= opened.counted_since_at_ms);
-        let reason = left.map(|left| left.reason);
+        let release = record.released.filter(|release| {
+            record.session.is_none() && release.at_ms >= opened.counted_since_at_ms
+        });
+        let reason = release.map(|release| release.reason);
         let is_expected = record.session.is_some()
             || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
         stage.outstanding += u32::from(is_expected && !member.is_confirmed && !member.has_failed);
@@ -103,20 +103,20 @@ impl StageCensus {
             is_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
         stage.displaced += u32::from(is_displaced);
 
-        let lost = left.filter(|left| {
-            left.reason == ReleaseReason::Lost
+        let lost = release.filter(|release| {
+            release.reason == ReleaseReason::Lost
                 && member.has_seen
                 && !fleet.is_guest(group, record.uid)
         });
         let Some(lost) = lost else { return };
         stage.lost += 1;
-        let counts_ms = lost
+        let deadline_ms = lost
             .at_ms
             .saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
-        if now_ms >= counts_ms {
+        if now_ms >= deadline_ms {
             stage.disconnected += 1;
         } else {
-            self.next_ms = Some(counts_ms.min(self.next_ms.unwrap_or(u64::MAX)));
+            self.next_ms = Some(deadline_ms.min(self.next_ms.unwrap_or(u64::MAX)));
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Counts state changes of rollouts and fired gates. Only the node with the duty counts, so that the sum over all
-//! nodes has each of them once.
+//! nodes includes each event once.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +33,11 @@ impl Transitions {
         let started = fleet
             .rollout_records(None)
             .take_while(|record| Some(record.id) > before.newest);
-        let known = before
+        let previously_open = before
             .open
             .keys()
             .filter_map(|id| fleet.rollout_record(*id));
-        for record in started.chain(known) {
+        for record in started.chain(previously_open) {
             let (from, fired) = before
                 .open
                 .get(&record.id)

@@ -1,6 +1,6 @@
 //! Posts each new quarantine to `rollout.webhook_url`, on the node that runs the rollout duty.
 //!
-//! Deliveries are not replicated. A change of the lease holder can repeat one, or end its retries.
+//! Deliveries are not replicated. A change of the lease holder can repeat a delivery, or end its retries.
 
 use std::time::Duration;
 
@@ -31,26 +31,29 @@ pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
     let mut tracker = QuarantineTracker::default();
     loop {
         let new = tracker.take_new(&server.consensus.view().fleet, server.clock.wall_ms());
-        for (group, held) in new {
+        for (group, quarantine) in new {
             let cluster = server.consensus.view().fleet.meta().lineage;
-            deliver(url.expose(), &notification(cluster, &group, &held)).await;
+            deliver(url.expose(), &notification(cluster, &group, &quarantine)).await;
         }
         tokio::time::sleep(PERIOD).await;
     }
 }
 
-fn notification(cluster: u128, group: &str, held: &Quarantined) -> Value {
-    let (configuration, version) = (&held.version.configuration, held.version.version);
+fn notification(cluster: u128, group: &str, quarantine: &Quarantined) -> Value {
+    let (configuration, version) = (
+        &quarantine.version.configuration,
+        quarantine.version.version,
+    );
     json!({
         "type": "version.quarantined",
-        "id": format!("{group}/{configuration}@{version}/{}", held.since_ms),
-        "at": rfc3339(held.since_ms),
+        "id": format!("{group}/{configuration}@{version}/{}", quarantine.since_ms),
+        "at": rfc3339(quarantine.since_ms),
         "cluster_id": format!("{cluster:032x}"),
         "group": group,
         "configuration": configuration,
         "version": version,
-        "failures": held.failures,
-        "reason": &*redact::text(&held.reason),
+        "failures": quarantine.failures,
+        "reason": &*redact::text(&quarantine.reason),
         // Chat services render this field, so it contains nothing that an agent wrote.
         "text": format!("Ampora quarantined {configuration}@{version} in the group {group}."),
     })

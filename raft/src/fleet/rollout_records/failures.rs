@@ -43,7 +43,7 @@ impl Fleet {
             .get(&failure.agent)
             .and_then(|agent| record.stage_of(agent));
         record.count(failure.agent, stage, gate);
-        add(&mut record.failures, failure.agent, failure.text);
+        count_message(&mut record.failures, failure.agent, failure.text);
         self.put_rollout_record(cx, record);
     }
 }
@@ -76,14 +76,14 @@ impl RolloutRecord {
     }
 
     /// Changes the failure counters of the rollout and of a stage.
-    fn adjust_failures(&mut self, stage: Option<usize>, gate: Gate, by: i32) {
+    fn adjust_failures(&mut self, stage: Option<usize>, gate: Gate, delta: i32) {
         let adjust = |failed: &mut u32, unhealthy: &mut u32| {
             let count = if gate == Gate::Unhealthy {
                 unhealthy
             } else {
                 failed
             };
-            *count = count.saturating_add_signed(by);
+            *count = count.saturating_add_signed(delta);
         };
         adjust(&mut self.counts.failed, &mut self.counts.unhealthy);
         if let Some(stage) = stage.and_then(|index| self.stages.get_mut(index)) {
@@ -94,11 +94,11 @@ impl RolloutRecord {
 }
 
 /// Counts a message. The last item counts all messages that do not fit; its text is empty.
-fn add(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
-    let same = failures
+fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
+    let matching = failures
         .iter()
-        .position(|known| words(&known.message).eq(words(text)));
-    let position = match same {
+        .position(|failure| words(&failure.message).eq(words(text)));
+    let position = match matching {
         Some(position) => position,
         None if failures.len() < FAILURE_MESSAGES_MAX => {
             let is_last = failures.len() + 1 == FAILURE_MESSAGES_MAX;
@@ -111,18 +111,18 @@ fn add(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) 
         }
         None => failures.len() - 1,
     };
-    if let Some(known) = failures.get_mut(position) {
-        known.agents = known.agents.saturating_add(1);
-        if known.examples.len() < FAILURE_EXAMPLES_MAX {
-            known.examples.push(agent);
+    if let Some(failure) = failures.get_mut(position) {
+        failure.agents = failure.agents.saturating_add(1);
+        if failure.examples.len() < FAILURE_EXAMPLES_MAX {
+            failure.examples.push(agent);
         }
     }
 }
 
 /// The words of a text. All words with digits are considered equal.
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    let is_part = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
-    let words = text.split(move |c| !is_part(c));
+    let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
+    let words = text.split(move |c| !is_word_char(c));
     words.filter(|word| !word.is_empty()).map(|word| {
         if word.bytes().any(|byte| byte.is_ascii_digit()) {
             "0"
@@ -136,22 +136,28 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    fn of(texts: &[&str]) -> Vec<(String, u32, usize)> {
+    fn summarize(texts: &[&str]) -> Vec<(String, u32, usize)> {
         let mut failures = Vec::new();
         for (n, text) in texts.iter().enumerate() {
             let agent = InstanceUid::from_u128(n as u128 + 1);
-            add(&mut failures, agent, &Arc::from(*text));
+            count_message(&mut failures, agent, &Arc::from(*text));
         }
         let failures = failures.into_iter();
         failures
-            .map(|one| (one.message.to_string(), one.agents, one.examples.len()))
+            .map(|failure| {
+                (
+                    failure.message.to_string(),
+                    failure.agents,
+                    failure.examples.len(),
+                )
+            })
             .collect()
     }
 
     #[test]
     fn texts_that_differ_in_numbers_and_addresses_are_one_message() {
         let refused = "dial tcp 10.0.0.1:4317: connection refused";
-        let found = of(&[
+        let found = summarize(&[
             refused,
             "dial tcp 10.0.0.27:4317: connection refused",
             "dial tcp [fe80::1]:4317: connection reset",
@@ -166,7 +172,7 @@ mod tests {
     fn messages_beyond_the_limit_are_counted_together() {
         let texts: Vec<String> = ('a'..='z').map(|c| c.to_string()).collect();
         let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
-        let found = of(&texts);
+        let found = summarize(&texts);
         assert_eq!(found.len(), FAILURE_MESSAGES_MAX);
         let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).expect("a small limit") - 1);
         assert_eq!(found.last(), Some(&(String::new(), others, 3)));

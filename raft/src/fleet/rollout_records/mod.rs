@@ -1,7 +1,7 @@
 //! Records the rollouts of groups, from start to end.
 //!
 //! A group has at most one open rollout. It starts when an operator changes the version that the group should run. It
-//! ends when a later one replaces it, when it has been rolled back, or when the task `rollout` reports that it has
+//! ends when a later one replaces it, when it has been rolled back, or when the duty `rollout` reports that it has
 //! finished. The steps themselves are in `assignment`, `move_rollout` and `rollout_failures`.
 
 mod failures;
@@ -34,7 +34,7 @@ pub(super) const ACTOR: &str = "rollout";
 const DROPPED_MAX: usize = 16;
 
 impl Fleet {
-    /// A rollout.
+    /// Returns the rollout with this id.
     pub fn rollout_record(&self, id: RolloutId) -> Option<&Arc<RolloutRecord>> {
         self.rollout_records.get(&id)
     }
@@ -94,24 +94,24 @@ impl Fleet {
     pub fn has_settled(&self, rollout: &RolloutRecord) -> bool {
         let group = self.groups.get(&rollout.group);
         group.is_some_and(|group| {
-            let target_hash = self.eventual(group).map(|version| version.hash);
+            let target_hash = self.target_version(group).map(|version| version.hash);
             target_hash == Some(rollout.to.hash) && !self.is_in_progress(group)
         })
     }
 
-    /// Updates the rollouts of a group after an operator changed it. `had` is the version that the group was to run
-    /// before.
-    pub(super) fn follow_change(
+    /// Ends and starts rollout records after an operator changed a group. `old_target` is the group's target version
+    /// before the change.
+    pub(super) fn record_target_change(
         &mut self,
         cx: &mut Context<'_>,
         before: Option<&Group>,
-        had: Option<VersionRef>,
+        old_target: Option<VersionRef>,
         group: &Group,
     ) {
-        let target = self.eventual(group).cloned();
+        let target = self.target_version(group).cloned();
         let hash = target.as_ref().map(|target| target.hash);
-        if hash == had.as_ref().map(|had| had.hash) {
-            self.follow_pace(cx, group, hash);
+        if hash == old_target.as_ref().map(|version| version.hash) {
+            self.record_pace_change(cx, group, hash);
             return;
         }
         let Some(to) = target else {
@@ -122,12 +122,19 @@ impl Fleet {
         self.end_rollout(cx, &group.name, RolloutState::Replaced, "");
         let assignment = before.and_then(|before| before.assignment.as_ref());
         let settled = assignment.and_then(|assignment| assignment.settled.clone());
-        let from = settled.filter(|settled| settled.hash != to.hash).or(had);
+        let from = settled
+            .filter(|settled| settled.hash != to.hash)
+            .or(old_target);
         self.start_rollout(cx, group, from, to);
     }
 
     /// If the pace changed to all at once, marks the rollout accordingly. It can no longer be paused.
-    fn follow_pace(&mut self, cx: &mut Context<'_>, group: &Group, hash: Option<ConfigHash>) {
+    fn record_pace_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        hash: Option<ConfigHash>,
+    ) {
         let open = self.open_rollout(&group.name);
         let open = open.filter(|open| {
             Some(open.to.hash) == hash
@@ -139,11 +146,11 @@ impl Fleet {
         };
         if open.plan != RolloutPlan::AllAtOnce || open.state != RolloutState::Running {
             let plan = RolloutPlan::AllAtOnce;
-            let known = RolloutRecord {
+            let record = RolloutRecord {
                 plan,
                 ..(*open).clone()
             };
-            self.set_rollout_state(cx, &known, RolloutState::Running, "");
+            self.set_rollout_state(cx, &record, RolloutState::Running, "");
         }
     }
 
@@ -198,7 +205,7 @@ impl Fleet {
         }
     }
 
-    /// Ends the open rollout of a group, if there is one. If it was rolling back, it has been rolled back.
+    /// Ends the open rollout of a group, if there is one. A rollback ends as `RolledBack`, regardless of `state`.
     pub(super) fn end_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -217,7 +224,7 @@ impl Fleet {
         }
     }
 
-    /// Starts rolling back the open rollout of a group. Returns `false` if it is for another version.
+    /// Starts rolling back the open rollout of a group. Returns `false` unless it rolls out this version.
     ///
     /// If no version was settled before, agents keep their configuration.
     pub(super) fn start_rollback(
@@ -244,7 +251,7 @@ impl Fleet {
     pub(super) fn set_rollout_state(
         &mut self,
         cx: &mut Context<'_>,
-        known: &RolloutRecord,
+        current: &RolloutRecord,
         state: RolloutState,
         reason: &str,
     ) -> Arc<RolloutRecord> {
@@ -254,10 +261,10 @@ impl Fleet {
             reason: reason[..end].into(),
             changed_ms: cx.wall_ms,
             changed_at_ms: cx.time_ms,
-            ..known.clone()
+            ..current.clone()
         };
         if let Some(stage) = record.stages.last_mut() {
-            stage.may_reopen |= state == RolloutState::Paused && !known.is_between_stages();
+            stage.may_reopen |= state == RolloutState::Paused && !current.is_between_stages();
         }
         self.put_rollout_record(cx, record)
     }

@@ -1,4 +1,4 @@
-//! `NoteRollouts`: records the progress of rollouts. Progress for a state that has changed is ignored.
+//! `NoteRollouts`: records the progress of rollouts. A note is ignored if its rollout's state has changed since.
 
 use super::super::Fleet;
 use super::super::audit::Json;
@@ -8,11 +8,11 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::RolloutNote;
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
-/// Updates the counters that the task `rollout` maintains.
-fn take_counts(known: &mut RolloutCounts, noted: RolloutCounts) {
-    *known = RolloutCounts {
-        failed: known.failed,
-        unhealthy: known.unhealthy,
+/// Updates the counters that the duty `rollout` maintains.
+fn update_counts(stored: &mut RolloutCounts, noted: RolloutCounts) {
+    *stored = RolloutCounts {
+        failed: stored.failed,
+        unhealthy: stored.unhealthy,
         ..noted
     };
 }
@@ -27,33 +27,33 @@ impl Fleet {
             return Err(Rejection::TooLarge("notes of rollouts".into()));
         }
         for note in notes {
-            let known = self.rollout_record(note.rollout).cloned();
-            let known = known.filter(|known| known.is_open() && known.state == note.seen);
-            let Some(known) = known else { continue };
+            let stored = self.rollout_record(note.rollout).cloned();
+            let stored = stored.filter(|stored| stored.is_open() && stored.state == note.seen);
+            let Some(stored) = stored else { continue };
             if cx.rows_left() <= AUDIT_ROWS {
                 break;
             }
-            let mut record = (*known).clone();
-            take_counts(&mut record.counts, note.counts);
+            let mut record = (*stored).clone();
+            update_counts(&mut record.counts, note.counts);
             for (stage, noted) in record.stages.iter_mut().zip(&note.stages) {
-                take_counts(&mut stage.counts, noted.counts);
+                update_counts(&mut stage.counts, noted.counts);
                 stage.counted.disconnected = noted.disconnected;
             }
-            if let Some((state, action)) = self.end_of(&known).filter(|_| note.is_over) {
-                self.set_rollout_state(cx, &record, state, &known.reason);
+            if let Some((state, action)) = self.final_state(&stored).filter(|_| note.is_over) {
+                self.set_rollout_state(cx, &record, state, &stored.reason);
                 let confirmed = ("confirmed", Json::from(record.counts.confirmed));
                 self.record_rollout_event(cx, action, &record, confirmed);
-            } else if record != *known {
+            } else if record != *stored {
                 self.put_rollout_record(cx, record);
             }
         }
         Ok(Outcome::Done)
     }
 
-    /// The final state of a finished rollout. One that has not settled or is paused has none.
-    fn end_of(&self, known: &RolloutRecord) -> Option<(RolloutState, &'static str)> {
-        match known.state {
-            RolloutState::Running if self.has_settled(known) => {
+    /// Returns the final state and audit action of a finished rollout; `None` if it has not settled or is paused.
+    fn final_state(&self, stored: &RolloutRecord) -> Option<(RolloutState, &'static str)> {
+        match stored.state {
+            RolloutState::Running if self.has_settled(stored) => {
                 Some((RolloutState::Succeeded, "rollout.succeeded"))
             }
             RolloutState::RollingBack => Some((RolloutState::RolledBack, "rollout.rolled_back")),

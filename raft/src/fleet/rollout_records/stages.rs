@@ -38,9 +38,9 @@ impl Fleet {
         candidate: &mut Candidate,
         step: &StageMove,
     ) -> Option<Assignment> {
-        let known = Arc::clone(self.staged_rollout(group, candidate.hash)?);
-        let planned = &known.staged_plan()?.stages;
-        let (mut record, mut assignment) = ((*known).clone(), assignment.clone());
+        let stored = Arc::clone(self.staged_rollout(group, candidate.hash)?);
+        let planned = &stored.staged_plan()?.stages;
+        let (mut record, mut assignment) = ((*stored).clone(), assignment.clone());
         match *step {
             StageMove::Open { ref named, .. } if named.len() > STAGE_NAMED_MAX => return None,
             StageMove::Open {
@@ -49,8 +49,8 @@ impl Fleet {
                 ref named,
             } => {
                 let stage = planned
-                    .get(known.stages.len())
-                    .filter(|_| known.is_between_stages())?;
+                    .get(stored.stages.len())
+                    .filter(|_| stored.is_between_stages())?;
                 let size = candidate.size.saturating_add(agents);
                 candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
                 let threshold = stage.percent().map_or(0, |_| threshold);
@@ -95,7 +95,7 @@ impl Fleet {
                 };
             }
             StageMove::Reopen => reopen(record.stages.last_mut()?)?,
-            StageMove::Hold(until_ms) => hold(cx, &mut record, candidate, until_ms),
+            StageMove::Hold(until_ms) => set_held_until(cx, &mut record, candidate, until_ms),
         }
         self.put_rollout_record(cx, record);
         Some(assignment)
@@ -107,14 +107,14 @@ impl Fleet {
     }
 }
 
-/// Discards the soak time of a stage. Returns `None` if it must not be repeated.
+/// Discards the soak time of a stage. Returns `None` if the stage must not soak again.
 fn reopen(stage: &mut OpenedStage) -> Option<()> {
     std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }
 
 /// Stops offers or allows them again. Agents that had to wait get the full time to confirm, and bad health that began
 /// while they waited does not count.
-fn hold(
+fn set_held_until(
     cx: &Context<'_>,
     record: &mut RolloutRecord,
     candidate: &mut Candidate,

@@ -15,51 +15,51 @@ impl Fleet {
     pub(in super::super) fn start_requested_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        given: &StartRollout,
+        request: &StartRollout,
     ) -> Result<Outcome, Rejection> {
-        let name = &given.group;
-        let known = self.group_at_revision(name, None)?;
-        given.plan.as_deref().map_or(Ok(()), StagedPlan::check)?;
-        let to = self.rendered_version(&given.group_change(), &given.rendered)?;
+        let name = &request.group;
+        let stored = self.group_at_revision(name, None)?;
+        request.plan.as_deref().map_or(Ok(()), StagedPlan::check)?;
+        let to = self.rendered_version(&request.group_change(), &request.rendered)?;
         let to = to.ok_or_else(|| Rejection::RenderingOutdated(Arc::clone(name)))?;
-        let from = known
+        let from = stored
             .assignment
             .as_ref()
             .and_then(|assignment| assignment.settled.clone());
-        self.check_start(&known, from.as_ref(), &to, given.replaces)?;
+        self.check_start(&stored, from.as_ref(), &to, request.replaces)?;
         let inherits_offers = self.open_rollout_to(name, to.hash).is_some_and(|open| {
             open.state != RolloutState::RollingBack && self.may_have_offered(open)
         });
 
-        // The new rollout inherits neither the threshold nor the failures of one that it replaces.
+        // The new rollout inherits neither the threshold nor the failures of the replaced rollout.
         let settled = Assignment {
             settled: from.clone(),
             next: None,
             threshold: 0,
         };
-        let wanted = DesiredAssignment {
+        let desired = DesiredAssignment {
             version: Some(to.clone()),
-            pace: known.pace,
-            is_staged: given.plan.is_some(),
-            begins_again: false,
+            pace: stored.pace,
+            is_staged: request.plan.is_some(),
+            restarts_rollout: false,
             now_ms: (cx.time_ms, cx.wall_ms),
         };
         let mut rollout = self.rollout_of(name);
         let group = Group {
-            assignment: plan_assignment(Some(&settled), &mut rollout, wanted),
-            ..(*known).clone()
+            assignment: plan_assignment(Some(&settled), &mut rollout, desired),
+            ..(*stored).clone()
         };
-        let variables = self.plan_variables(&group, &rollout, Some(&given.rendered));
+        let variables = self.plan_variables(&group, &rollout, Some(&request.rendered));
         self.put_variables(cx, name, variables);
-        let group = self.record_operator_change(cx, "rollout.start", &known, group);
+        let group = self.record_operator_change(cx, "rollout.start", &stored, group);
         self.put_rollout(cx, rollout);
         self.end_rollout(cx, name, RolloutState::Replaced, "");
 
         let mut record = self.new_rollout(cx, &group, from, to);
         record.inherits_offers = inherits_offers;
-        if let Some(plan) = &given.plan {
+        if let Some(plan) = &request.plan {
             record.plan = RolloutPlan::Staged(Arc::clone(plan));
-            record.held_until_ms = given.held_until_ms;
+            record.held_until_ms = request.held_until_ms;
         }
         audit(cx, "rollout.start", &record);
         let record = self.put_rollout_record(cx, record);
@@ -75,7 +75,7 @@ impl Fleet {
         replaces: Option<RolloutId>,
     ) -> Result<(), Rejection> {
         let is_settled = settled.is_some_and(|settled| settled.hash == to.hash);
-        // The way back to the settled version is a rollback of the open rollout, not a replacement.
+        // Returning to the settled version requires a rollback of the open rollout, not a replacement.
         let blocking = self.open_rollout(&group.name).filter(|open| {
             if is_settled {
                 self.is_in_progress(group)

@@ -11,30 +11,30 @@ use crate::proposal::RolloutCommand;
 use crate::records::{PerGate, RolloutPlan, RolloutRecord, RolloutState, StageState};
 
 impl Fleet {
-    /// Applies the action. If the rollout already is in that state, nothing changes.
+    /// Applies the command. If the rollout is already in the requested state, nothing changes.
     pub(in super::super) fn steer_rollout(
         &mut self,
         cx: &mut Context<'_>,
         id: RolloutId,
-        to: RolloutCommand,
+        command: RolloutCommand,
     ) -> Result<Outcome, Rejection> {
-        let known = self.rollout_record(id).cloned();
-        let known = known.ok_or(Rejection::UnknownRollout(id))?;
-        let record = match (to, known.state) {
+        let stored = self.rollout_record(id).cloned();
+        let stored = stored.ok_or(Rejection::UnknownRollout(id))?;
+        let record = match (command, stored.state) {
             (RolloutCommand::Pause, RolloutState::Paused)
             | (RolloutCommand::Resume, RolloutState::Running)
             | (RolloutCommand::RollBack, RolloutState::RollingBack)
-            | (RolloutCommand::Cancel, RolloutState::Cancelled) => known,
-            (RolloutCommand::Pause, RolloutState::Running) => self.pause_rollout(cx, &known)?,
-            (RolloutCommand::Resume, RolloutState::Paused) => self.resume_rollout(cx, &known),
+            | (RolloutCommand::Cancel, RolloutState::Cancelled) => stored,
+            (RolloutCommand::Pause, RolloutState::Running) => self.pause_rollout(cx, &stored)?,
+            (RolloutCommand::Resume, RolloutState::Paused) => self.resume_rollout(cx, &stored),
             (RolloutCommand::RollBack, RolloutState::Running | RolloutState::Paused) => {
-                self.roll_back(cx, "rollout.rollback", &known)?
+                self.roll_back(cx, "rollout.rollback", &stored)?
             }
             (RolloutCommand::Advance { stage }, RolloutState::Running | RolloutState::Paused) => {
-                self.advance_rollout(cx, known, stage)?
+                self.advance_rollout(cx, stored, stage)?
             }
             (RolloutCommand::Cancel, RolloutState::Running | RolloutState::Paused) => {
-                self.cancel_rollout(cx, &known)?
+                self.cancel_rollout(cx, &stored)?
             }
             _ => return Err(Rejection::RolloutOver(id)),
         };
@@ -44,17 +44,17 @@ impl Fleet {
     fn pause_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        known: &RolloutRecord,
+        stored: &RolloutRecord,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
-        let group = self.groups.get(&known.group);
+        let group = self.groups.get(&stored.group);
         if !group.is_some_and(|group| self.is_in_progress(group)) {
-            return Err(Rejection::RolloutSettled(known.id));
+            return Err(Rejection::RolloutSettled(stored.id));
         }
-        audit(cx, "rollout.pause", known);
+        audit(cx, "rollout.pause", stored);
         let reason = format!("paused by {}", cx.actor);
-        let record = self.set_rollout_state(cx, known, RolloutState::Paused, &reason);
+        let record = self.set_rollout_state(cx, stored, RolloutState::Paused, &reason);
         // This invalidates steps that were proposed earlier, and makes every node check its agents.
-        let rollout = self.rollout_of(&known.group);
+        let rollout = self.rollout_of(&stored.group);
         self.put_rollout(cx, rollout);
         Ok(record)
     }
@@ -64,11 +64,11 @@ impl Fleet {
     fn resume_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        known: &RolloutRecord,
+        stored: &RolloutRecord,
     ) -> Arc<RolloutRecord> {
-        audit(cx, "rollout.resume", known);
-        let mut rollout = self.rollout_of(&known.group);
-        let mut first_batch = known.first_batch.clone();
+        audit(cx, "rollout.resume", stored);
+        let mut rollout = self.rollout_of(&stored.group);
+        let mut first_batch = stored.first_batch.clone();
         if let Some(candidate) = &mut rollout.candidate {
             if candidate.base == 0 {
                 first_batch.retain(|uid| {
@@ -78,53 +78,53 @@ impl Fleet {
                 });
             }
             candidate.failed.clear();
-            if candidate.size > 0 || !known.stages.is_empty() {
+            if candidate.size > 0 || !stored.stages.is_empty() {
                 (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
             }
         }
         self.put_rollout(cx, rollout);
-        let mut again = RolloutRecord {
+        let mut resumed = RolloutRecord {
             first_batch,
             gate: None,
-            ..known.clone()
+            ..stored.clone()
         };
-        for stage in &mut again.stages {
+        for stage in &mut resumed.stages {
             stage.counted = PerGate::default();
             stage.counted_agents.clear();
             (stage.counted_since_at_ms, stage.counted_since_ms) = (cx.time_ms, cx.wall_ms);
         }
-        if known.staged_plan().is_none() {
+        if stored.staged_plan().is_none() {
             // Slow start tries the failed agents again, and would count them twice.
-            (again.counts.failed, again.counts.unhealthy) = (0, 0);
-            again.failures.clear();
+            (resumed.counts.failed, resumed.counts.unhealthy) = (0, 0);
+            resumed.failures.clear();
         }
-        self.set_rollout_state(cx, &again, RolloutState::Running, "")
+        self.set_rollout_state(cx, &resumed, RolloutState::Running, "")
     }
 
-    /// Closes the current stage. The task `rollout` opens the next one, because that takes a scan of the group.
+    /// Closes the current stage. The duty `rollout` opens the next one, because that takes a scan of the group.
     fn advance_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        known: Arc<RolloutRecord>,
+        stored: Arc<RolloutRecord>,
         stage: Option<i8>,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
-        let mut record = (*known).clone();
+        let mut record = (*stored).clone();
         let RolloutPlan::Staged(plan) = &mut record.plan else {
-            return Err(Rejection::RolloutNotStaged(known.id));
+            return Err(Rejection::RolloutNotStaged(stored.id));
         };
-        if known.gate.is_some() {
-            return Err(Rejection::GateExceeded(known.id));
-        } else if known.state == RolloutState::Paused {
-            return Err(Rejection::RolloutPaused(known.id));
+        if stored.gate.is_some() {
+            return Err(Rejection::GateExceeded(stored.id));
+        } else if stored.state == RolloutState::Paused {
+            return Err(Rejection::RolloutPaused(stored.id));
         } else if stage
-            .is_some_and(|stage| usize::try_from(stage).ok() != known.stages.len().checked_sub(1))
+            .is_some_and(|stage| usize::try_from(stage).ok() != stored.stages.len().checked_sub(1))
         {
-            return Ok(known);
-        } else if self.has_settled(&known) {
-            return Err(Rejection::RolloutSettled(known.id));
+            return Ok(stored);
+        } else if self.has_settled(&stored) {
+            return Err(Rejection::RolloutSettled(stored.id));
         }
         match record.stages.last_mut() {
-            Some(stage) if !known.is_between_stages() => {
+            Some(stage) if !stored.is_between_stages() => {
                 stage.may_reopen = false;
                 stage.state = StageState::Closed {
                     closed_ms: cx.wall_ms,
@@ -134,73 +134,73 @@ impl Fleet {
                 Arc::make_mut(plan).start_ms = None;
                 record.held_until_ms.take_if(|_| plan.window.is_none());
             }
-            Some(_) | None => return Ok(known),
+            Some(_) | None => return Ok(stored),
         }
-        audit(cx, "rollout.advance", &known);
-        let rollout = self.rollout_of(&known.group);
+        audit(cx, "rollout.advance", &stored);
+        let rollout = self.rollout_of(&stored.group);
         self.put_rollout(cx, rollout);
         Ok(self.put_rollout_record(cx, record))
     }
 
     /// Returns `true` unless it is certain that an open rollout has reached no agent.
-    pub(super) fn may_have_offered(&self, known: &RolloutRecord) -> bool {
+    pub(super) fn may_have_offered(&self, record: &RolloutRecord) -> bool {
         let assignment = self
             .groups
-            .get(&known.group)
+            .get(&record.group)
             .and_then(|group| group.assignment.as_ref());
         let is_unopened = assignment
             .is_some_and(|assignment| assignment.next.is_some() && assignment.threshold == 0);
         // Agents without a configuration get a group's first version before any batch opens.
-        let offers_first_version = known.from.is_none() && known.held_until_ms.is_none();
+        let offers_first_version = record.from.is_none() && record.held_until_ms.is_none();
         !is_unopened
             || offers_first_version
-            || known.inherits_offers
-            || !known.first_batch.is_empty()
+            || record.inherits_offers
+            || !record.first_batch.is_empty()
     }
 
     fn cancel_rollout(
         &mut self,
         cx: &mut Context<'_>,
-        known: &RolloutRecord,
+        stored: &RolloutRecord,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
-        if self.may_have_offered(known) {
-            return Err(Rejection::RolloutStarted(known.id));
+        if self.may_have_offered(stored) {
+            return Err(Rejection::RolloutStarted(stored.id));
         }
-        self.roll_back(cx, "rollout.cancel", known)?;
-        audit(cx, "rollout.cancel", known);
+        self.roll_back(cx, "rollout.cancel", stored)?;
+        audit(cx, "rollout.cancel", stored);
         let reason = format!("cancelled by {}", cx.actor);
-        Ok(self.set_rollout_state(cx, known, RolloutState::Cancelled, &reason))
+        Ok(self.set_rollout_state(cx, stored, RolloutState::Cancelled, &reason))
     }
 
     fn roll_back(
         &mut self,
         cx: &mut Context<'_>,
         action: &'static str,
-        known: &RolloutRecord,
+        stored: &RolloutRecord,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
-        let group = self.groups.get(&known.group).cloned();
-        let group = group.ok_or(Rejection::RolloutOver(known.id))?;
+        let group = self.groups.get(&stored.group).cloned();
+        let group = group.ok_or(Rejection::RolloutOver(stored.id))?;
         let previous = self
-            .rollout_of(&known.group)
+            .rollout_of(&stored.group)
             .previous
             .map(|previous| previous.hash);
-        match &known.from {
-            None => self.revert_to(cx, action, &group, self.rollout_of(&known.group), None),
-            // The rollout led away from a version that had never settled.
-            Some(from) if self.has_settled(known) && previous != Some(from.hash) => {
-                return Err(Rejection::NothingToRevert(Arc::clone(&known.group)));
+        match &stored.from {
+            None => self.revert_to(cx, action, &group, self.rollout_of(&stored.group), None),
+            // The rollout started from a version that had never settled.
+            Some(from) if self.has_settled(stored) && previous != Some(from.hash) => {
+                return Err(Rejection::NothingToRevert(Arc::clone(&stored.group)));
             }
             Some(_) => self.revert_to_previous(cx, action, &group)?,
         };
-        let record = self.rollout_record(known.id).cloned();
-        record.ok_or(Rejection::UnknownRollout(known.id))
+        let record = self.rollout_record(stored.id).cloned();
+        record.ok_or(Rejection::UnknownRollout(stored.id))
     }
 }
 
-pub(super) fn audit(cx: &mut Context<'_>, action: &'static str, known: &RolloutRecord) {
+pub(super) fn audit(cx: &mut Context<'_>, action: &'static str, record: &RolloutRecord) {
     let after = Json::object([
-        ("rollout", Json::text(known.id)),
-        ("version", Json::from(&known.to)),
+        ("rollout", Json::text(record.id)),
+        ("version", Json::from(&record.to)),
     ]);
-    cx.audit(action, &known.group, Json::Null, after);
+    cx.audit(action, &record.group, Json::Null, after);
 }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::records::{Assignment, VersionRef};
 
-fn wanted(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
+fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log
         .fleet
         .desired(log.fleet.agent_record(uid(n)).expect("known"));
@@ -31,33 +31,33 @@ fn groups_are_matched_by_priority_then_by_name() {
     log.version("edge", 1);
     log.version("edge", 2);
     log.version("core", 3);
-    assert_eq!(wanted(&log, 1), (None, None));
+    assert_eq!(group_and_version(&log, 1), (None, None));
     log.group("m", 0, "*", newest("edge"));
     assert_eq!(
-        wanted(&log, 1),
+        group_and_version(&log, 1),
         (Some("m".into()), Some(("edge".into(), 2)))
     );
     log.group("z", 1, "env=prod", newest("core"));
-    assert_eq!(wanted(&log, 1).0, Some("z".into()));
+    assert_eq!(group_and_version(&log, 1).0, Some("z".into()));
     log.group("a", 1, "env=prod", Assign::Nothing);
     assert_eq!(
-        wanted(&log, 1),
+        group_and_version(&log, 1),
         (Some("a".into()), None),
         "groups of lower priority do not apply"
     );
     log.group("a", -1, "env=prod", Assign::Keep);
     assert_eq!(
-        wanted(&log, 1),
+        group_and_version(&log, 1),
         (Some("z".into()), Some(("core".into(), 1)))
     );
     log.group("z", 1, "env=dev", Assign::Keep);
-    assert_eq!(wanted(&log, 1).0, Some("m".into()));
+    assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
     let gone = log.outcome(Proposal::DeleteGroup {
         name: "m".into(),
         revision: None,
     });
     assert_eq!(gone, Outcome::Done);
-    assert_eq!(wanted(&log, 1), (Some("a".into()), None));
+    assert_eq!(group_and_version(&log, 1), (Some("a".into()), None));
 }
 
 #[test]
@@ -66,29 +66,33 @@ fn at_the_same_priority_groups_with_conditions_precede_the_others() {
     log.agent(1, "prod");
     for everyone in ["*", "* || env=dev", "!!*", "*, *"] {
         log.group("a", 0, everyone, Assign::Nothing);
-        assert_eq!(wanted(&log, 1).0, Some("a".into()), "{everyone}");
+        assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "{everyone}");
         log.group("prod", 0, "env=prod", Assign::Nothing);
-        assert_eq!(wanted(&log, 1).0, Some("prod".into()), "{everyone}");
+        assert_eq!(
+            group_and_version(&log, 1).0,
+            Some("prod".into()),
+            "{everyone}"
+        );
         log.group("a", 1, everyone, Assign::Nothing);
         assert_eq!(
-            wanted(&log, 1).0,
+            group_and_version(&log, 1).0,
             Some("a".into()),
             "the priority comes first"
         );
         // Adding or removing conditions changes the position of a group.
         log.group("a", 0, "env!=dev", Assign::Nothing);
         assert_eq!(
-            wanted(&log, 1).0,
+            group_and_version(&log, 1).0,
             Some("a".into()),
             "then the name is compared"
         );
         log.group("prod", 0, "*", Assign::Nothing);
-        assert_eq!(wanted(&log, 1).0, Some("a".into()));
+        assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
         log.outcome(Proposal::DeleteGroup {
             name: "a".into(),
             revision: None,
         });
-        assert_eq!(wanted(&log, 1).0, Some("prod".into()));
+        assert_eq!(group_and_version(&log, 1).0, Some("prod".into()));
     }
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| Some((key.clone(), log.fleet.row(&key)?)));
@@ -147,7 +151,7 @@ fn the_threshold_decides_between_settled_and_next() {
         group.assignment = Some(assignment.clone());
         log.fleet.derived.groups.insert(&Arc::new(group));
         (0..agents)
-            .filter(|n| wanted(log, *n).1 == Some(("c".into(), 2)))
+            .filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2)))
             .collect::<Vec<_>>()
     };
     assert_eq!(reached(&mut log, &assignment), Vec::<u64>::new());
@@ -203,6 +207,6 @@ proptest! {
             let is_everyone = &*group.selector.source == "*";
             (-group.priority, is_everyone, group.name.to_string())
         });
-        prop_assert_eq!(wanted(&log, 1).0, ranked.min().map(|(_, _, name)| name));
+        prop_assert_eq!(group_and_version(&log, 1).0, ranked.min().map(|(_, _, name)| name));
     }
 }

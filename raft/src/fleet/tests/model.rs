@@ -288,7 +288,7 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     for record in after.open_rollouts() {
         let group = after.group(&record.group).expect("an open rollout has one");
-        let ends = after.eventual(group).map(|version| version.hash);
+        let ends = after.target_version(group).map(|version| version.hash);
         let is_back = record.state == crate::records::RolloutState::RollingBack;
         assert_eq!(ends == Some(record.to.hash), !is_back, "{record:?}");
     }

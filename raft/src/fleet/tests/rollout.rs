@@ -73,7 +73,7 @@ fn group(log: &Log) -> &Group {
 }
 
 /// The desired versions of the four agents.
-pub(super) fn wanted(log: &Log) -> [Option<u32>; 4] {
+pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
     [1, 2, 3, 4].map(|n| {
         let record = log.fleet.agent_record(uid(n)).expect("known");
         let desired = log.fleet.desired(record);
@@ -89,22 +89,24 @@ pub(super) fn step(log: &Log, to: RolloutMove) -> Proposal {
     })
 }
 
-pub(super) fn all() -> RolloutMove {
+pub(super) fn full_batch() -> RolloutMove {
     RolloutMove::Window {
         threshold: u64::MAX,
         size: 4,
     }
 }
 
-pub(super) fn moved(log: &mut Log, to: RolloutMove) {
+pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
     let step = step(log, to);
     assert_eq!(log.outcome(step), Outcome::Done);
 }
 
 fn quarantined_versions(log: &Log) -> Vec<u32> {
     let rollout = log.fleet.rollout("g").expect("there");
-    let held = rollout.quarantined.iter();
-    held.map(|held| held.version.version).collect()
+    let quarantined = rollout.quarantined.iter();
+    quarantined
+        .map(|quarantined| quarantined.version.version)
+        .collect()
 }
 
 fn lift() -> Proposal {
@@ -125,11 +127,11 @@ pub(super) fn revert() -> Proposal {
 fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    assert_eq!(wanted(&log), [Some(1); 4]);
-    let stale = step(&log, all());
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
+    let stale = step(&log, full_batch());
     let revision = group(&log).revision;
-    moved(&mut log, all());
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    apply_step(&mut log, full_batch());
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     let outcome = log.outcome(stale);
     assert_eq!(
         outcome,
@@ -144,7 +146,7 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
         matches!(log.outcome(back), Outcome::Rejected(_)),
         "the threshold only grows"
     );
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, RolloutMove::Settle);
     let assignment = group(&log).assignment.clone().expect("assigned");
     assert_eq!(assignment.settled.map(|settled| settled.version), Some(2));
     assert!(assignment.next.is_none());
@@ -166,12 +168,12 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     }
     log.version("edge", 1);
     put(&mut log, 1, Pace::SlowStart);
-    assert_eq!(wanted(&log), [None; 4]);
+    assert_eq!(desired_versions(&log), [None; 4]);
     for n in 1..=3 {
         report_config_status(&mut log, n, 1, ConfigStatus::Failed);
     }
     assert_eq!(
-        (quarantined_versions(&log), wanted(&log)),
+        (quarantined_versions(&log), desired_versions(&log)),
         (vec![1], [None; 4]),
         "there is no previous version"
     );
@@ -206,25 +208,25 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
         log.version("edge", n);
     }
     put(&mut log, 1, Pace::SlowStart);
-    assert_eq!(wanted(&log), [Some(1), None, None, Some(1)]);
+    assert_eq!(desired_versions(&log), [Some(1), None, None, Some(1)]);
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(
-        wanted(&log),
+        desired_versions(&log),
         [Some(1), None, None, Some(1)],
         "the agent keeps its version"
     );
-    moved(&mut log, all());
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, full_batch());
+    apply_step(&mut log, RolloutMove::Settle);
     put(&mut log, 2, Pace::SlowStart);
     assert_eq!(
-        wanted(&log),
+        desired_versions(&log),
         [Some(1); 4],
         "this only applies to the first version"
     );
 }
 
 #[test]
-fn the_stored_settings_apply() {
+fn the_stored_rules_set_the_failure_limit() {
     let mut log = settled();
     let rules = RolloutRules {
         quarantine_failures: 1,
@@ -240,9 +242,9 @@ fn the_stored_settings_apply() {
 fn a_newer_version_replaces_the_one_being_rolled_out() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     put(&mut log, 3, Pace::SlowStart);
-    assert_eq!(wanted(&log), [Some(1); 4]);
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
     for n in 1..=4 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
@@ -255,10 +257,10 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
     let assignment = group(&log).assignment.clone().expect("assigned");
     assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     put(&mut log, 2, Pace::SlowStart);
     assert_eq!(
-        wanted(&log),
+        desired_versions(&log),
         [Some(2); 4],
         "repeating the change has no effect"
     );
@@ -274,9 +276,9 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
 fn a_change_of_members_restarts_the_rollout() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     log.group("g", 0, "env=prod", Assign::Keep);
-    assert_eq!(wanted(&log), [Some(1); 4]);
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
     assert_eq!(
         log.fleet
             .running_rollouts()
@@ -294,22 +296,22 @@ fn a_revert_returns_to_one_previous_version() {
     let nothing = Outcome::Rejected(Rejection::NothingToRevert("g".into()));
     assert_eq!(log.outcome(revert()), nothing);
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     log.outcome(revert());
-    assert_eq!(wanted(&log), [Some(1); 4], "under way");
+    assert_eq!(desired_versions(&log), [Some(1); 4], "under way");
     assert_eq!(log.outcome(revert()), nothing);
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, full_batch());
+    apply_step(&mut log, RolloutMove::Settle);
     log.outcome(revert());
-    assert_eq!(wanted(&log), [Some(1); 4], "settled");
+    assert_eq!(desired_versions(&log), [Some(1); 4], "settled");
     assert_eq!(
         log.outcome(revert()),
         nothing,
         "a second revert does not undo the first"
     );
     log.group("g", 0, "*", Assign::Nothing);
-    assert_eq!(wanted(&log), [None; 4]);
+    assert_eq!(desired_versions(&log), [None; 4]);
     log.outcome(revert());
-    assert_eq!(wanted(&log), [Some(1); 4], "unassigned");
+    assert_eq!(desired_versions(&log), [Some(1); 4], "unassigned");
 }

@@ -2,7 +2,9 @@
 
 mod stages;
 
-use super::rollout::{all, moved, put, report_config_status, revert, settled, step, wanted};
+use super::rollout::{
+    apply_step, desired_versions, full_batch, put, report_config_status, revert, settled, step,
+};
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
@@ -65,7 +67,7 @@ fn a_fleet_with_older_nodes_has_no_records() {
 }
 
 #[test]
-fn every_change_of_what_a_group_runs_is_one_rollout() {
+fn each_change_of_the_target_version_starts_one_rollout() {
     let mut log = settled_with_records();
     put(&mut log, 1, Pace::AllAtOnce);
     assert!(
@@ -85,8 +87,8 @@ fn every_change_of_what_a_group_runs_is_one_rollout() {
     assert_eq!((newest(&log).id, states(&log).len()), (first.id, 1));
     assert_eq!(newest(&log).plan, RolloutPlan::AllAtOnce);
     put(&mut log, 3, Pace::SlowStart);
-    let both = [RolloutState::Running, RolloutState::Replaced];
-    assert_eq!(states(&log), both);
+    let expected = [RolloutState::Running, RolloutState::Replaced];
+    assert_eq!(states(&log), expected);
     log.group("g", 0, "*", Assign::Nothing);
     assert_eq!(newest(&log).state, RolloutState::Cancelled);
     assert!(log.fleet.open_rollout("g").is_none());
@@ -107,7 +109,7 @@ fn every_change_of_what_a_group_runs_is_one_rollout() {
 fn a_rollout_succeeds_when_it_has_settled_and_finished() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     note(&mut log, true);
     assert_eq!(
         newest(&log).state,
@@ -115,7 +117,7 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
         "the version has not settled"
     );
     assert_eq!(newest(&log).counts.confirmed, 3);
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, RolloutMove::Settle);
     note(&mut log, false);
     assert_eq!(newest(&log).state, RolloutState::Running);
     note(&mut log, true);
@@ -128,10 +130,10 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
 }
 
 #[test]
-fn failures_stay_with_the_rollout_that_they_end() {
+fn a_rolled_back_rollout_keeps_its_failures() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     note(&mut log, false);
     for n in 1..=3 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
@@ -170,24 +172,24 @@ fn failures_stay_with_the_rollout_that_they_end() {
 fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     report_config_status(&mut log, 2, 2, ConfigStatus::Applying);
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     assert!(matches!(
         steer(&mut log, RolloutCommand::Pause),
         Outcome::Rollout(_)
     ));
-    assert_eq!(wanted(&log), [Some(1), Some(2), Some(1), Some(1)]);
+    assert_eq!(desired_versions(&log), [Some(1), Some(2), Some(1), Some(1)]);
     let settle = super::rollout::step(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(settle), Outcome::Rejected(_)));
     report_config_status(&mut log, 2, 2, ConfigStatus::Failed);
     assert_eq!(newest(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     let rollout = log.fleet.rollout("g").expect("there");
     let candidate = rollout.candidate.as_ref().expect("open");
     assert!(candidate.failed.is_empty(), "failures count from zero");
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
     assert_eq!(steer(&mut log, RolloutCommand::Pause), settled);
 }
@@ -198,16 +200,16 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
         for has_settled in [true, false] {
             let mut log = settled_with_records();
             put(&mut log, 2, Pace::SlowStart);
-            moved(&mut log, all());
+            apply_step(&mut log, full_batch());
             if has_settled {
-                moved(&mut log, RolloutMove::Settle);
+                apply_step(&mut log, RolloutMove::Settle);
             }
             if by_group {
                 log.outcome(revert());
             } else {
                 steer(&mut log, RolloutCommand::RollBack);
             }
-            assert_eq!(wanted(&log), [Some(1); 4]);
+            assert_eq!(desired_versions(&log), [Some(1); 4]);
             assert_eq!(states(&log), [RolloutState::RollingBack]);
             assert_eq!(&*newest(&log).reason, "rolled back by somebody");
         }
@@ -265,17 +267,17 @@ fn only_the_named_agents_are_in_the_first_batch() {
     put(&mut log, 2, Pace::SlowStart);
     let first_batch =
         |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
-    moved(&mut log, first_batch(&[3, 1]));
-    assert_eq!(wanted(&log), [2, 1, 2, 1].map(Some));
-    moved(&mut log, first_batch(&[1, 2]));
-    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    apply_step(&mut log, first_batch(&[3, 1]));
+    assert_eq!(desired_versions(&log), [2, 1, 2, 1].map(Some));
+    apply_step(&mut log, first_batch(&[1, 2]));
+    assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     let too_many = log.outcome(step(&log, first_batch(&[1; 81])));
     assert!(matches!(
         too_many,
         Outcome::Rejected(Rejection::TooLarge(_))
     ));
 
-    moved(
+    apply_step(
         &mut log,
         RolloutMove::Window {
             threshold: 2,
@@ -287,14 +289,14 @@ fn only_the_named_agents_are_in_the_first_batch() {
         late,
         Outcome::Rejected(Rejection::StaleRollout(_))
     ));
-    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
 }
 
 #[test]
 fn resuming_frees_the_places_of_absent_agents_in_the_first_batch() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));
+    apply_step(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));
     steer(&mut log, RolloutCommand::Pause);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(newest(&log).first_batch, [uid(1)]);

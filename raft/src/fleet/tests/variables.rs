@@ -58,14 +58,14 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
-/// A node with one agent, whose failure quarantines a version, and two versions.
+/// A fleet with one node, one agent and two versions. A single failure quarantines a version.
 fn prepared() -> Checked {
     let text: Arc<str> = "edge".into();
     let rules = RolloutRules {
         quarantine_failures: 1,
         confirm_timeout_ms: u64::MAX,
     };
-    let mut all = vec![
+    let mut proposals = vec![
         Proposal::RegisterNode(RegisterNode {
             node: NODE,
             name: text.clone(),
@@ -81,13 +81,13 @@ fn prepared() -> Checked {
     ];
     for hash in [1, 2].map(hash) {
         let bytes = vec![1].into();
-        all.push(Proposal::StageBody(StageBody {
+        proposals.push(Proposal::StageBody(StageBody {
             hash,
             part: 0,
             parts: 1,
             bytes,
         }));
-        all.push(Proposal::CreateVersion(CreateVersion {
+        proposals.push(Proposal::CreateVersion(CreateVersion {
             configuration: text.clone(),
             hash,
             files: Vec::new(),
@@ -95,7 +95,7 @@ fn prepared() -> Checked {
         }));
     }
     let mut checked = Checked::default();
-    for proposal in all {
+    for proposal in proposals {
         checked.apply(&stamped(0, None, proposal));
     }
     checked
@@ -155,7 +155,7 @@ fn step(
 #[test]
 fn any_order_of_changes_keeps_the_needed_renderings() {
     let steps = prop::collection::vec((0..11_u8, 1..3_u8, 0..4_u8), 1..30);
-    let ran = prop::test_runner::TestRunner::deterministic().run(&steps, |steps| {
+    let result = prop::test_runner::TestRunner::deterministic().run(&steps, |steps| {
         let (mut checked, mut batches) = (prepared(), 1);
         for next in steps {
             let Some(proposal) = step(&checked.fleet, &mut batches, next) else {
@@ -175,7 +175,7 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
             let settled = group
                 .assignment
                 .as_ref()
-                .and_then(|given| given.settled.as_ref());
+                .and_then(|assigned| assigned.settled.as_ref());
             for version in [group.assigned(), settled, previous].into_iter().flatten() {
                 let expected = Some(version.hash.0[0] / 10)
                     .filter(|value| *value > 0)
@@ -192,5 +192,5 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
         }
         Ok(())
     });
-    assert_eq!(ran, Ok(()));
+    assert_eq!(result, Ok(()));
 }

@@ -10,7 +10,7 @@ use super::put;
 use crate::api::testing::TestApp;
 
 /// Creates six agents on version 1 and starts a rollout of version 2. Also returns both hashes.
-async fn changing() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
+async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
     let app = TestApp::new();
     let agents: Vec<_> = (1..=6)
         .map(|number| app.agent(number, &[("env", "prod")]))
@@ -39,7 +39,7 @@ fn step(app: &TestApp, to: RolloutMove) {
     app.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));
 }
 
-const ALL: RolloutMove = RolloutMove::Window {
+const FULL_BATCH: RolloutMove = RolloutMove::Window {
     threshold: u64::MAX,
     size: 6,
 };
@@ -50,11 +50,11 @@ async fn why(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
 }
 
 async fn post_action(app: &TestApp, path: &str) -> Value {
-    let answer = app
+    let response = app
         .write(Method::POST, &format!("/groups/prod/{path}"))
         .send()
         .await;
-    answer.ok(200)
+    response.ok(200)
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn new_group_defaults_to_slow_start() {
 
 #[tokio::test]
 async fn failing_version_is_quarantined_and_can_be_lifted() {
-    let (app, agents, hashes) = changing().await;
+    let (app, agents, hashes) = app_with_rollout().await;
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(
         (&group["settled"]["version"], &group["next"]["version"]),
@@ -108,7 +108,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&config["desired_hash"], &config["drifted"]),
         (&json!(hashes[0]), &json!(false))
     );
-    step(&app, ALL);
+    step(&app, FULL_BATCH);
     assert_eq!(why(&app, agents[0]).await.0, "applying");
     app.report_config(
         agents[0],
@@ -138,8 +138,8 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&json!(3), &json!(3))
     );
     assert_eq!(group["affected"], 3, "the failed agents must revert");
-    let (held, config) = why(&app, agents[5]).await;
-    assert_eq!(held, "quarantined");
+    let (quarantined, config) = why(&app, agents[5]).await;
+    assert_eq!(quarantined, "quarantined");
     assert!(
         config["hint"]
             .as_str()
@@ -160,8 +160,8 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
 
 #[tokio::test]
 async fn revert_works_once_and_supports_dry_run() {
-    let (app, agents, hashes) = changing().await;
-    step(&app, ALL);
+    let (app, agents, hashes) = app_with_rollout().await;
+    step(&app, FULL_BATCH);
     for uid in &agents {
         app.report_config(*uid, &hashes[1], ConfigStatus::Applied, "");
     }
@@ -197,8 +197,8 @@ async fn revert_works_once_and_supports_dry_run() {
 
 #[tokio::test]
 async fn a_revert_counts_agents_that_the_change_has_reached() {
-    let (app, agents, hashes) = changing().await;
-    step(&app, ALL);
+    let (app, agents, hashes) = app_with_rollout().await;
+    step(&app, FULL_BATCH);
     app.report_config(agents[0], &hashes[1], ConfigStatus::Applied, "");
     let dry = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(
@@ -209,10 +209,10 @@ async fn a_revert_counts_agents_that_the_change_has_reached() {
 
 #[tokio::test]
 async fn group_deletion_counts_agents_that_get_another_configuration() {
-    let (app, _, _) = changing().await;
+    let (app, _, _) = app_with_rollout().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
     put(&app, "rest", body).await.ok(201);
-    step(&app, ALL);
+    step(&app, FULL_BATCH);
     let delete = |query: &str| {
         app.write(Method::DELETE, &format!("/groups/prod?{query}"))
             .send()
@@ -235,15 +235,15 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
 
 #[tokio::test]
 async fn preview_paginates_members_and_affected_agents() {
-    let (app, agents, _) = changing().await;
+    let (app, agents, _) = app_with_rollout().await;
     app.agent(9, &[("env", "dev")]);
-    let as_it_is = app.get("/groups/prod/preview?limit=4").await.ok(200);
+    let current = app.get("/groups/prod/preview?limit=4").await.ok(200);
     assert_eq!(
-        (&as_it_is["matched"], &as_it_is["would_change"]),
+        (&current["matched"], &current["would_change"]),
         (&json!(6), &json!(6))
     );
-    assert_eq!(as_it_is["items"].as_array().unwrap().len(), 4);
-    let item = &as_it_is["items"][0];
+    assert_eq!(current["items"].as_array().unwrap().len(), 4);
+    let item = &current["items"][0];
     assert_eq!(item["instance_uid"], json!(agents[0]));
     assert_eq!(
         (&item["matches"], &item["changes"], &item["group"]),
@@ -253,7 +253,7 @@ async fn preview_paginates_members_and_affected_agents() {
         (&item["from"]["version"], &item["to"]["version"]),
         (&json!(2), &json!(2))
     );
-    let token = as_it_is["continue"].as_str().unwrap();
+    let token = current["continue"].as_str().unwrap();
     let rest = app
         .get(&format!("/groups/prod/preview?limit=4&continue={token}"))
         .await

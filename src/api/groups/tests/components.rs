@@ -72,12 +72,12 @@ async fn check_reports_pipelines_and_missing_components() {
     )
     .await;
     let found = &broken.ok(200)["findings"][0];
-    let words = ["severity", "rule", "file"].map(|key| found[key].clone());
-    assert_eq!(words, ["error", "invalid_yaml", "a.yaml"]);
+    let fields = ["severity", "rule", "file"].map(|key| found[key].clone());
+    assert_eq!(fields, ["error", "invalid_yaml", "a.yaml"]);
     let unknown = check(&app, "?group=none", json!({ "files": files })).await;
     unknown.problem(404, "group_not_found");
-    let both = check(&app, "?group=prod&selector=*", json!({ "files": files })).await;
-    both.problem(422, "validation_failed");
+    let ambiguous = check(&app, "?group=prod&selector=*", json!({ "files": files })).await;
+    ambiguous.problem(422, "validation_failed");
 }
 
 #[tokio::test]
@@ -87,10 +87,10 @@ async fn assignment_with_missing_components_requires_allow_missing() {
     let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let refused = put(&app, "prod", body.clone()).await;
     let refused = refused.problem(409, "components_missing");
-    let place = refused["errors"][0]["detail"].as_str().unwrap();
+    let detail = refused["errors"][0]["detail"].as_str().unwrap();
     assert!(
-        place.starts_with("2 agents lack the exporter kafka"),
-        "{place}"
+        detail.starts_with("2 agents lack the exporter kafka"),
+        "{detail}"
     );
     app.get("/groups/prod")
         .await

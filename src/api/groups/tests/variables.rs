@@ -12,7 +12,7 @@ use crate::api::testing::TestApp;
 
 const TEMPLATE: &str = "site: ${ampora:site}\npassword: ${ampora:word}\n";
 
-fn at(site: &str) -> Value {
+fn variables_for(site: &str) -> Value {
     json!({"variables": {"site": site, "word": "hunter22"}})
 }
 
@@ -23,7 +23,7 @@ async fn app() -> (TestApp, Value) {
         level: FEATURE_LEVEL,
     });
     app.version("edge", TEMPLATE).await;
-    let mut body = at("oslo");
+    let mut body = variables_for("oslo");
     body["selector"] = json!("env=prod");
     body["pace"] = json!("all-at-once");
     body["configuration"] = json!({"name": "edge"});
@@ -47,9 +47,9 @@ async fn the_hash_covers_the_rendered_files() {
         "site: oslo\npassword: \"[REDACTED]\"\n"
     );
 
-    let same = put(&app, "prod", at("oslo")).await.ok(200);
+    let same = put(&app, "prod", variables_for("oslo")).await.ok(200);
     assert_eq!(same["revision"], group["revision"]);
-    let mut unused = at("oslo");
+    let mut unused = variables_for("oslo");
     unused["variables"]["other"] = json!("1");
     for body in [
         unused,
@@ -69,7 +69,7 @@ async fn the_hash_covers_the_rendered_files() {
 async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     let (app, good) = app().await;
     let agents = [1, 2, 3].map(|n| app.agent(n, &[("env", "prod")]));
-    let mut body = at("nowhere");
+    let mut body = variables_for("nowhere");
     body["pace"] = json!("slow-start");
     let bad = put(&app, "prod", body).await.ok(200);
     assert_eq!(bad["settled"], good["settled"]);
@@ -77,8 +77,8 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     for uid in agents {
         app.report_config(uid, hash, ConfigStatus::Failed, "no such site");
     }
-    let held = app.get("/groups/prod").await.ok(200);
-    assert_eq!(held["quarantined"]["hash"], hash);
+    let quarantined = app.get("/groups/prod").await.ok(200);
+    assert_eq!(quarantined["quarantined"]["hash"], hash);
     let reverted = app
         .write(Method::POST, "/groups/prod/revert")
         .send()
@@ -106,7 +106,7 @@ async fn missing_and_invalid_variables_change_nothing() {
         .await
         .problem(409, "variables_missing");
     for value in ["${ampora:site}", "a: b", "[REDACTED]"] {
-        put(&app, "prod", at(value))
+        put(&app, "prod", variables_for(value))
             .await
             .problem(422, "validation_failed");
     }

@@ -50,9 +50,9 @@ pub struct ActionArgs {
 }
 
 const PREVIEW: Renderers = Renderers {
-    text: |answer, _: &RenderOptions| preview_text(answer),
-    names: |answer| {
-        items(answer, "items")
+    text: |response, _: &RenderOptions| preview_text(response),
+    names: |response| {
+        items(response, "items")
             .iter()
             .filter(|item| item["changes"] == Value::Bool(true))
             .map(|item| cell(item, "/instance_uid"))
@@ -72,8 +72,8 @@ pub(super) async fn preview(session: &CommandContext, args: PreviewArgs) -> Resu
         .with("priority", args.priority)
         .with("configuration", assign);
     let limit = args.limit.limit;
-    let answer = session.client.pages(call, "items", limit).await?;
-    session.show(&answer, PREVIEW)
+    let response = session.client.pages(call, "items", limit).await?;
+    session.show(&response, PREVIEW)
 }
 
 /// Posts `action` to a group, to lift a quarantine or to revert.
@@ -86,21 +86,21 @@ pub(super) async fn post_action(
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let answer = session.client.call(call).await?;
-    session.show(&answer.body, if args.dry_run { DRY_RUN } else { CHANGED })
+    let response = session.client.call(call).await?;
+    session.show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
 }
 
 const DELETED: Renderers = Renderers {
-    text: |answer, _| format!("{} deleted\n", cell(answer, "/name")),
-    names: |answer| vec![cell(answer, "/name")],
+    text: |response, _| format!("{} deleted\n", cell(response, "/name")),
+    names: |response| vec![cell(response, "/name")],
 };
 
 const DELETE_DRY_RUN: Renderers = Renderers {
-    text: |answer, _| {
+    text: |response, _| {
         format!(
             "nothing was changed\nwithout {}, {} would change\n",
-            cell(answer, "/name"),
-            counted(number(answer, "/would_change/count"), "agent", "agents")
+            cell(response, "/name"),
+            counted(number(response, "/would_change/count"), "agent", "agents")
         )
     },
     names: super::would_change,
@@ -111,9 +111,9 @@ pub(super) async fn delete(session: &CommandContext, args: ActionArgs) -> Result
     let call = Call::new(Method::DELETE, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let answer = session.client.call(call).await?.body;
+    let response = session.client.call(call).await?.body;
     if args.dry_run {
-        return session.show(&answer, DELETE_DRY_RUN);
+        return session.show(&response, DELETE_DRY_RUN);
     }
     // The response has no body, so JSON and YAML print nothing.
     if matches!(session.output.format, Format::Json | Format::Yaml) {
@@ -122,8 +122,8 @@ pub(super) async fn delete(session: &CommandContext, args: ActionArgs) -> Result
     session.show(&json!({"name": args.name}), DELETED)
 }
 
-fn preview_text(answer: &Value) -> String {
-    let rows = items(answer, "items").iter().map(|item| {
+fn preview_text(response: &Value) -> String {
+    let rows = items(response, "items").iter().map(|item| {
         vec![
             cell(item, "/instance_uid"),
             cell(item, "/name"),
@@ -134,7 +134,7 @@ fn preview_text(answer: &Value) -> String {
             version(item, "/to"),
         ]
     });
-    let agents = items(answer, "items").iter();
+    let agents = items(response, "items").iter();
     let diffs: BTreeSet<_> = agents
         .filter_map(|item| diff_hint(&item["from"], &item["to"]))
         .collect();
@@ -146,11 +146,11 @@ fn preview_text(answer: &Value) -> String {
             rows.collect(),
             "no agent would belong to it or change"
         ),
-        cell(answer, "/name"),
-        counted(number(answer, "/matched"), "agent", "agents"),
-        counted(number(answer, "/would_change"), "agent", "agents"),
+        cell(response, "/name"),
+        counted(number(response, "/matched"), "agent", "agents"),
+        counted(number(response, "/would_change"), "agent", "agents"),
         String::from_iter(diffs),
-        hint(answer),
-        warnings_text(answer),
+        hint(response),
+        warnings_text(response),
     )
 }

@@ -6,8 +6,8 @@ use super::{hint, warnings_text};
 use crate::cli::client::text::{cell, counted, found, number};
 
 /// Returns the UIDs of the agents that would change.
-pub(super) fn would_change(answer: &Value) -> Vec<String> {
-    let agents = answer.pointer("/would_change/agents");
+pub(super) fn would_change(response: &Value) -> Vec<String> {
+    let agents = response.pointer("/would_change/agents");
     let agents = agents.and_then(Value::as_array);
     agents
         .into_iter()
@@ -28,18 +28,18 @@ pub(super) fn diff_hint(from: &Value, to: &Value) -> Option<String> {
 /// Maximum number of UIDs in the text of a dry run.
 const DRY_RUN_AGENTS_MAX: usize = 10;
 
-pub(super) fn dry_run_text(answer: &Value) -> String {
-    let count = number(answer, "/would_change/count");
-    let mut agents = would_change(answer);
+pub(super) fn dry_run_text(response: &Value) -> String {
+    let count = number(response, "/would_change/count");
+    let mut agents = would_change(response);
     agents.truncate(DRY_RUN_AGENTS_MAX);
     let mut text = format!(
         "nothing was changed\n\
          {} would match {}, {} would change\n",
-        cell(answer, "/name"),
-        counted(number(answer, "/matched"), "agent", "agents"),
+        cell(response, "/name"),
+        counted(number(response, "/matched"), "agent", "agents"),
         counted(count, "agent", "agents"),
     );
-    if let disconnected @ 1.. = number(answer, "/would_change/disconnected") {
+    if let disconnected @ 1.. = number(response, "/would_change/disconnected") {
         text.push_str(&format!(
             "{disconnected} more are offline and would change when they return\n"
         ));
@@ -50,8 +50,8 @@ pub(super) fn dry_run_text(answer: &Value) -> String {
     if let rest @ 1.. = count.saturating_sub(agents.len() as u64) {
         text.push_str(&format!("  and {rest} more\n"));
     }
-    text.extend(diff_hint(&answer["from"], &answer["configuration"]));
-    text.push_str(&hint(answer));
-    text.push_str(&warnings_text(answer));
+    text.extend(diff_hint(&response["from"], &response["configuration"]));
+    text.push_str(&hint(response));
+    text.push_str(&warnings_text(response));
     text
 }

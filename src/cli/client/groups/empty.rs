@@ -5,11 +5,11 @@ use serde_json::Value;
 use crate::cli::client::text::{cell, items, number};
 
 /// Returns the explanation, or `None` if the group has members.
-pub(super) fn reason(answer: &Value) -> Option<String> {
-    if answer["matched"] != 0 || answer["taken_by"].is_null() {
+pub(super) fn reason(response: &Value) -> Option<String> {
+    if response["matched"] != 0 || response["taken_by"].is_null() {
         return None;
     }
-    let others = items(answer, "taken_by");
+    let others = items(response, "taken_by");
     if others.is_empty() {
         let reason = "no agent has these labels yet; agents get the configuration when they connect with them";
         return Some(reason.to_owned());
@@ -28,7 +28,7 @@ pub(super) fn reason(answer: &Value) -> Option<String> {
     Some(format!(
         "{agents}, but {word} {} {have} {them}: a higher --priority makes {members} of {}",
         groups.join(", "),
-        cell(answer, "/name")
+        cell(response, "/name")
     ))
 }
 

@@ -104,10 +104,10 @@ fn warnings_come_last() {
 
 #[test]
 fn settled_version_is_named_while_a_change_is_in_progress() {
-    let mut moving = group();
-    moving["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
-    moving["configuration"] = moving["next"].clone();
-    let shown = details_text(&moving, &OPTIONS);
+    let mut rolling_out = group();
+    rolling_out["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
+    rolling_out["configuration"] = rolling_out["next"].clone();
+    let shown = details_text(&rolling_out, &OPTIONS);
     assert!(shown.contains("configuration  edge@2 (edge@3 rolling out)\n"));
     assert!(shown.contains("`ampora groups revert prod` returns"));
 }
@@ -116,18 +116,18 @@ fn settled_version_is_named_while_a_change_is_in_progress() {
 /// connected.
 #[test]
 fn quarantined_versions_and_offline_agents_are_marked() {
-    let mut held = group();
-    held["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
-    held["configuration"] = held["next"].clone();
-    held["quarantined_hashes"] = json!(["i"]);
-    held["quarantined"] = json!({"name": "edge", "version": 3, "hash": "i", "reason": "no"});
-    held["disconnected"] = json!(2);
-    let list = list_text(&json!({"items": [held]}), &OPTIONS);
+    let mut quarantined = group();
+    quarantined["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
+    quarantined["configuration"] = quarantined["next"].clone();
+    quarantined["quarantined_hashes"] = json!(["i"]);
+    quarantined["quarantined"] = json!({"name": "edge", "version": 3, "hash": "i", "reason": "no"});
+    quarantined["disconnected"] = json!(2);
+    let list = list_text(&json!({"items": [quarantined]}), &OPTIONS);
     assert!(
         list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"),
         "{list}"
     );
-    let shown = details_text(&held, &OPTIONS);
+    let shown = details_text(&quarantined, &OPTIONS);
     assert!(shown.contains("1 agent, 1 confirmed"), "{shown}");
     assert!(shown.contains("2 more are offline"), "{shown}");
     assert!(shown.contains("ampora groups lift prod"), "{shown}");
@@ -135,15 +135,15 @@ fn quarantined_versions_and_offline_agents_are_marked() {
 
 #[test]
 fn dry_run_lists_affected_agents_and_counts_the_rest() {
-    let mut answer = group();
-    answer["would_change"] = json!({"count": 3, "agents": ["u1", "u2"]});
+    let mut response = group();
+    response["would_change"] = json!({"count": 3, "agents": ["u1", "u2"]});
     assert_eq!(
-        dry_run_text(&answer),
+        dry_run_text(&response),
         "nothing was changed\n\
          prod would match 3 agents, 3 agents would change\n\
          \u{20} u1\n\u{20} u2\n\u{20} and 1 more\n"
     );
-    assert_eq!(would_change(&answer), ["u1", "u2"]);
+    assert_eq!(would_change(&response), ["u1", "u2"]);
 }
 
 #[test]

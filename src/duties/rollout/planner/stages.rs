@@ -39,10 +39,10 @@ pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
     if schedule.held_until_ms() != input.record.held_until_ms {
         return step(StageMove::Hold(schedule.held_until_ms()));
     }
-    let left_ms = schedule
+    let remaining_ms = schedule
         .changes_ms()
         .map(|changes_ms| changes_ms.saturating_sub(input.wall_ms));
-    let check_ms = left_ms.map(|left_ms| input.now_ms + left_ms.min(WALL_CHECK_MS));
+    let check_ms = remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(WALL_CHECK_MS));
     match plan_stage(input) {
         Decision::Wait { until_ms, .. } => wait(until_ms.into_iter().chain(check_ms).min(), false),
         due @ Decision::Move(_) => due,
@@ -57,22 +57,22 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
     if record.state == RolloutState::Paused {
         return wait(None, false);
     }
-    let ends_ms = input
+    let deadline_ms = input
         .since_ms
         .saturating_add(input.rules.confirm_timeout_ms);
     let may_offer = record.held_until_ms.is_none();
     match record.stages.last().map(|stage| stage.state) {
-        // Agents that a pause or the change window held back answer before the next stage opens.
+        // Before the next stage opens, wait for agents that were held back by a pause or the change window.
         Some(StageState::Closed { closed_ms })
             if may_offer && closed_ms < input.offering_since_ms =>
         {
-            await_gates(input, ends_ms).unwrap_or_else(|| open_next(input))
+            await_gates(input, deadline_ms).unwrap_or_else(|| open_next(input))
         }
         None | Some(StageState::Closed { .. }) if may_offer => open_next(input),
-        Some(StageState::Running) if may_offer => await_answers(input, ends_ms),
+        Some(StageState::Running) if may_offer => await_answers(input, deadline_ms),
         Some(StageState::Soaking { .. }) => match soaks_until_ms(record) {
             Some(until_ms) if input.now_ms < until_ms => wait(Some(until_ms), false),
-            _ => await_gates(input, ends_ms).unwrap_or(step(StageMove::EndSoak)),
+            _ => await_gates(input, deadline_ms).unwrap_or(step(StageMove::EndSoak)),
         },
         _ => wait(None, false),
     }
@@ -84,17 +84,19 @@ fn must_reopen(input: &StagedInput<'_>) -> bool {
     let is_stopped = record.state == RolloutState::Paused || record.held_until_ms.is_some();
     let current = record.stages.last().zip(input.census.stages.last());
     is_stopped
-        && current.is_some_and(|(stage, seen)| {
-            stage.may_reopen && stage.state != StageState::Running && seen.unsent > 0
+        && current.is_some_and(|(stage, observed)| {
+            stage.may_reopen && stage.state != StageState::Running && observed.unsent > 0
         })
 }
 
 /// Waits while the gates lack the results of agents that have just been offered the version, are on their way to
-/// another node, or are about to count.
-fn await_gates(input: &StagedInput<'_>, ends_ms: u64) -> Option<Decision> {
+/// another node, or are about to count as unhealthy or disconnected.
+fn await_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
     let mut stages = input.census.stages.iter();
-    if input.now_ms < ends_ms && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0) {
-        return Some(wait(Some(ends_ms), false));
+    if input.now_ms < deadline_ms
+        && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0)
+    {
+        return Some(wait(Some(deadline_ms), false));
     }
     may_exceed_gate(input).then(|| wait(None, false))
 }
@@ -121,12 +123,12 @@ fn open_next(input: &StagedInput<'_>) -> Decision {
     })
 }
 
-fn await_answers(input: &StagedInput<'_>, ends_ms: u64) -> Decision {
+fn await_answers(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
     let Some((current, earlier)) = input.census.stages.split_last() else {
         return wait(None, false);
     };
-    if current.outstanding > 0 && input.now_ms <= ends_ms {
-        return wait(Some(ends_ms.saturating_add(1)), false);
+    if current.outstanding > 0 && input.now_ms <= deadline_ms {
+        return wait(Some(deadline_ms.saturating_add(1)), false);
     }
     // Earlier stages may have taken all agents, or left only disconnected ones for the last stage.
     let is_last = earlier.len() + 1 == input.plan.stages.len();
@@ -141,10 +143,10 @@ fn await_answers(input: &StagedInput<'_>, ends_ms: u64) -> Decision {
 /// Returns whether a gate will reach its limit if the agents that are unhealthy or disconnected now stay so.
 fn may_exceed_gate(input: &StagedInput<'_>) -> bool {
     let (mut stages, mut suspects) = (input.record.stages.clone(), 0);
-    for (stage, seen) in stages.iter_mut().zip(&input.census.stages) {
-        stage.counted.unhealthy += seen.newly_unhealthy;
-        stage.counted.disconnected = seen.lost;
-        suspects += seen.newly_unhealthy + seen.lost;
+    for (stage, observed) in stages.iter_mut().zip(&input.census.stages) {
+        stage.counted.unhealthy += observed.newly_unhealthy;
+        stage.counted.disconnected = observed.lost;
+        suspects += observed.newly_unhealthy + observed.lost;
     }
     let is_exceeded =
         |gate| GateReading::of(gate, input.plan.gates, &stages, input.rules).is_exceeded();

@@ -55,11 +55,11 @@ fn batch(size: u32) -> Decision {
 }
 
 const SOON: u64 = PAUSE_MS;
-const WAITS: MemberStatus = MemberStatus::Waiting;
-const DONE: MemberStatus = MemberStatus::Confirmed;
-const QUIET: MemberStatus = MemberStatus::NotPolled;
+const WAITING: MemberStatus = MemberStatus::Waiting;
+const CONFIRMED: MemberStatus = MemberStatus::Confirmed;
+const NOT_POLLED: MemberStatus = MemberStatus::NotPolled;
 
-fn then(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
+fn repeated(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
     let parts = parts.iter();
     parts
         .flat_map(|(status, count)| vec![*status; *count])
@@ -68,24 +68,29 @@ fn then(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
 
 #[test]
 fn starts_with_ten_agents_and_doubles_when_all_confirm() {
-    assert_eq!(decide(&then(&[(WAITS, 400)]), 0, 0, SOON), batch(10));
-    let confirmed = |n| then(&[(DONE, n), (WAITS, 400 - n)]);
+    assert_eq!(decide(&repeated(&[(WAITING, 400)]), 0, 0, SOON), batch(10));
+    let confirmed = |n| repeated(&[(CONFIRMED, n), (WAITING, 400 - n)]);
     assert_eq!(decide(&confirmed(10), 0, 10, SOON), batch(20));
     assert_eq!(decide(&confirmed(20), 10, 20, SOON), batch(40));
     assert_eq!(decide(&confirmed(320), 160, 320, SOON), batch(400));
-    let all = decide(&then(&[(DONE, 400)]), 320, 400, SOON);
+    let all = decide(&repeated(&[(CONFIRMED, 400)]), 320, 400, SOON);
     assert_eq!(all, Decision::Move(RolloutMove::Settle));
 }
 
 #[test]
 fn waits_for_outstanding_agents_and_for_the_pause() {
-    let one_waits = then(&[(DONE, 9), (WAITS, 391)]);
+    let one_waits = repeated(&[(CONFIRMED, 9), (WAITING, 391)]);
     let waits = Decision::Wait {
         until_ms: Some(TIMEOUT_MS),
         is_complete: false,
     };
     assert_eq!(decide(&one_waits, 0, 10, SOON), waits);
-    let fresh = decide(&then(&[(DONE, 10), (WAITS, 390)]), 0, 10, SOON - 1);
+    let fresh = decide(
+        &repeated(&[(CONFIRMED, 10), (WAITING, 390)]),
+        0,
+        10,
+        SOON - 1,
+    );
     let pause = Decision::Wait {
         until_ms: Some(PAUSE_MS),
         is_complete: true,
@@ -94,12 +99,12 @@ fn waits_for_outstanding_agents_and_for_the_pause() {
 }
 
 #[test]
-fn silence_widens_nothing() {
-    let silent = decide(&then(&[(WAITS, 400)]), 0, 10, TIMEOUT_MS);
+fn silent_agents_do_not_grow_the_batch() {
+    let silent = decide(&repeated(&[(WAITING, 400)]), 0, 10, TIMEOUT_MS);
     assert!(matches!(silent, Decision::Wait { until_ms: None, .. }));
-    let half = then(&[(DONE, 5), (WAITS, 395)]);
+    let half = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
     assert_eq!(decide(&half, 0, 10, TIMEOUT_MS), batch(15));
-    let died = then(&[(MemberStatus::Gone, 10), (WAITS, 390)]);
+    let died = repeated(&[(MemberStatus::Gone, 10), (WAITING, 390)]);
     assert!(matches!(
         decide(&died, 0, 10, TIMEOUT_MS),
         Decision::Wait { .. }
@@ -109,23 +114,30 @@ fn silence_widens_nothing() {
 /// Polling agents may have been dead for minutes, so one confirmation is enough to continue.
 #[test]
 fn agents_that_have_not_polled_are_not_awaited() {
-    let one = then(&[(QUIET, 9), (DONE, 1), (QUIET, 390)]);
+    let one = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
     assert_eq!(decide(&one, 0, 10, SOON), batch(20));
-    let asks = then(&[(QUIET, 9), (WAITS, 1), (QUIET, 390)]);
-    assert!(matches!(decide(&asks, 0, 10, SOON), Decision::Wait { .. }));
-    let fails = then(&[(QUIET, 9), (MemberStatus::Failed, 1), (QUIET, 390)]);
+    let one_polled = repeated(&[(NOT_POLLED, 9), (WAITING, 1), (NOT_POLLED, 390)]);
+    assert!(matches!(
+        decide(&one_polled, 0, 10, SOON),
+        Decision::Wait { .. }
+    ));
+    let fails = repeated(&[
+        (NOT_POLLED, 9),
+        (MemberStatus::Failed, 1),
+        (NOT_POLLED, 390),
+    ]);
     assert!(matches!(
         decide(&fails, 0, 10, QUIET_MS),
         Decision::Wait { .. }
     ));
-    let none = then(&[(QUIET, 400)]);
+    let none = repeated(&[(NOT_POLLED, 400)]);
     let waits = Decision::Wait {
         until_ms: Some(QUIET_MS),
         is_complete: false,
     };
     assert_eq!(decide(&none, 0, 10, SOON), waits);
     assert_eq!(decide(&none, 0, 10, QUIET_MS), batch(20));
-    let last = then(&[(DONE, 399), (QUIET, 1)]);
+    let last = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
     assert!(matches!(
         decide(&last, 320, 400, SOON),
         Decision::Wait { .. }
@@ -138,38 +150,48 @@ fn agents_that_have_not_polled_are_not_awaited() {
 #[test]
 fn a_small_group_begins_with_one_agent() {
     for total in [1, 2, 6, 19] {
-        assert_eq!(decide(&then(&[(WAITS, total)]), 0, 0, SOON), batch(1));
+        assert_eq!(decide(&repeated(&[(WAITING, total)]), 0, 0, SOON), batch(1));
     }
-    assert_eq!(decide(&then(&[(WAITS, 20)]), 0, 0, SOON), batch(10));
-    let confirmed = then(&[(DONE, 1), (WAITS, 5)]);
+    assert_eq!(decide(&repeated(&[(WAITING, 20)]), 0, 0, SOON), batch(10));
+    let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 5)]);
     assert_eq!(decide(&confirmed, 0, 1, SOON), batch(6));
-    let confirmed = then(&[(DONE, 1), (WAITS, 18)]);
+    let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 18)]);
     assert_eq!(decide(&confirmed, 0, 1, SOON), batch(10));
     // A failure blocks the rollout until the timeout; then the next agent tries.
-    let fails = then(&[(MemberStatus::Failed, 1), (WAITS, 5)]);
+    let fails = repeated(&[(MemberStatus::Failed, 1), (WAITING, 5)]);
     assert!(matches!(decide(&fails, 0, 1, SOON), Decision::Wait { .. }));
     assert_eq!(decide(&fails, 0, 1, TIMEOUT_MS), batch(2));
-    let alone = decide(&[DONE], 0, 1, SOON);
+    let alone = decide(&[CONFIRMED], 0, 1, SOON);
     assert_eq!(alone, Decision::Move(RolloutMove::Settle));
 }
 
 #[test]
 fn single_failure_does_not_block_after_earlier_confirmations() {
     // Nine agents of the second batch left before they received the version.
-    let fails = then(&[(DONE, 10), (MemberStatus::Failed, 1), (WAITS, 389)]);
+    let fails = repeated(&[(CONFIRMED, 10), (MemberStatus::Failed, 1), (WAITING, 389)]);
     assert_eq!(decide(&fails, 10, 11, SOON), batch(21));
-    let alone = then(&[(MemberStatus::Failed, 10), (DONE, 1), (WAITS, 389)]);
+    let alone = repeated(&[(MemberStatus::Failed, 10), (CONFIRMED, 1), (WAITING, 389)]);
     assert_eq!(decide(&alone, 10, 11, SOON), batch(13));
 }
 
 #[test]
 fn version_that_no_agent_runs_does_not_settle() {
-    for status in [QUIET, MemberStatus::Gone, MemberStatus::Failed, WAITS] {
+    for status in [
+        NOT_POLLED,
+        MemberStatus::Gone,
+        MemberStatus::Failed,
+        WAITING,
+    ] {
         let decision = decide(&[status; 3], 0, 3, TIMEOUT_MS);
         assert!(matches!(decision, Decision::Wait { .. }), "{status:?}");
     }
     assert!(matches!(decide(&[], 0, 0, SOON), Decision::Wait { .. }));
-    let mixed = decide(&[DONE, MemberStatus::Gone, MemberStatus::Failed], 0, 3, 0);
+    let mixed = decide(
+        &[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed],
+        0,
+        3,
+        0,
+    );
     assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
 }
 
@@ -198,17 +220,23 @@ fn named(numbers: impl Iterator<Item = u128>) -> Decision {
 
 #[test]
 fn agents_are_named_until_one_confirms() {
-    assert_eq!(decide_first(&[WAITS; 400], 0, 0), named(1..=10));
-    assert_eq!(decide_first(&[WAITS; 5], 1, TIMEOUT_MS), named(1..=2));
-    let confirmed = then(&[(DONE, 10), (WAITS, 390)]);
+    assert_eq!(decide_first(&[WAITING; 400], 0, 0), named(1..=10));
+    assert_eq!(decide_first(&[WAITING; 5], 1, TIMEOUT_MS), named(1..=2));
+    let confirmed = repeated(&[(CONFIRMED, 10), (WAITING, 390)]);
     assert_eq!(decide_first(&confirmed, 10, SOON), batch(20));
 }
 
 #[test]
 fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
-    assert_eq!(decide_first(&[QUIET; 400], 10, QUIET_MS), named(1..=20));
-    assert_eq!(decide_first(&[QUIET; 400], 80, QUIET_MS), wait(None, true));
-    let one = then(&[(QUIET, 14), (WAITS, 1), (QUIET, 385)]);
+    assert_eq!(
+        decide_first(&[NOT_POLLED; 400], 10, QUIET_MS),
+        named(1..=20)
+    );
+    assert_eq!(
+        decide_first(&[NOT_POLLED; 400], 80, QUIET_MS),
+        wait(None, true)
+    );
+    let one = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
     assert_eq!(
         decide_first(&one, 20, 0),
         named([15].into_iter().chain(1..=9))
@@ -249,7 +277,7 @@ proptest! {
                 prop_assert_eq!(below, size);
                 prop_assert!(size > reached && size <= (2 * reached).max(FIRST_BATCH + reached * usize::from(added.is_empty())));
                 prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
-                let none_polled = !added.is_empty() && added.iter().all(|status| *status == QUIET);
+                let none_polled = !added.is_empty() && added.iter().all(|status| *status == NOT_POLLED);
                 let earned = has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
                 prop_assert!(earned || reached == 0, "{:?}", batch);
                 prop_assert!(has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);

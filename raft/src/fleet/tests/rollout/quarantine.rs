@@ -10,16 +10,20 @@ use crate::rows::Row;
 fn the_entry_with_the_last_failure_quarantines_the_version() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     for n in [1, 1, 2] {
-        for word in [
+        for status in [
             ConfigStatus::Failed,
             ConfigStatus::Applying,
             ConfigStatus::Failed,
         ] {
-            report_config_status(&mut log, n, 2, word);
+            report_config_status(&mut log, n, 2, status);
         }
-        assert_eq!(wanted(&log), [Some(2); 4], "{n}: each agent counts once");
+        assert_eq!(
+            desired_versions(&log),
+            [Some(2); 4],
+            "{n}: each agent counts once"
+        );
     }
     log.batches += 1;
     let update = AgentUpdate {
@@ -36,7 +40,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
         log.batches,
         vec![report(3, update)],
     ));
-    assert_eq!(wanted(&log), [Some(1); 4]);
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
     assert!(
         third
             .effects
@@ -49,11 +53,15 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
     assert!(log.fleet.is_next_quarantined(group(&log)));
     assert!(rollout.candidate.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::AllAtOnce);
-    assert_eq!(wanted(&log), [Some(1); 4], "the pace does not matter");
+    assert_eq!(
+        desired_versions(&log),
+        [Some(1); 4],
+        "the pace does not matter"
+    );
     put(&mut log, 1, Pace::AllAtOnce);
     put(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(
-        (quarantined_versions(&log), wanted(&log)),
+        (quarantined_versions(&log), desired_versions(&log)),
         (vec![2], [Some(1); 4])
     );
 }
@@ -65,28 +73,28 @@ fn count(unhealthy: &[u64], members: u32) -> RolloutMove {
     }
 }
 
-/// A health report alone does not count as a failure. The task `rollout` proposes the agents that stay unhealthy.
+/// A health report alone does not count as a failure. The duty `rollout` proposes the agents that stay unhealthy.
 #[test]
 fn proposed_unhealthy_agents_count_as_failures() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     for n in 1..=4 {
         report_config_status(&mut log, n, 2, ConfigStatus::Applied);
         send_health(&mut log, n, false);
     }
     assert_eq!(quarantined_versions(&log), [0_u32; 0]);
-    moved(&mut log, count(&[1, 2, 1], 4));
-    moved(&mut log, count(&[2], 4));
+    apply_step(&mut log, count(&[1, 2, 1], 4));
+    apply_step(&mut log, count(&[2], 4));
     assert_eq!(
         quarantined_versions(&log),
         [0_u32; 0],
         "each agent counts once"
     );
     let stale = step(&log, count(&[3], 4));
-    moved(&mut log, count(&[3], 4));
+    apply_step(&mut log, count(&[3], 4));
     assert_eq!(
-        (quarantined_versions(&log), wanted(&log)),
+        (quarantined_versions(&log), desired_versions(&log)),
         (vec![2], [Some(1); 4])
     );
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
@@ -102,10 +110,10 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
         let mut log = settled();
         put(&mut log, 2, pace);
         if pace == Pace::SlowStart {
-            moved(&mut log, all());
-            moved(&mut log, RolloutMove::Settle);
+            apply_step(&mut log, full_batch());
+            apply_step(&mut log, RolloutMove::Settle);
         }
-        assert_eq!(wanted(&log), [Some(2); 4]);
+        assert_eq!(desired_versions(&log), [Some(2); 4]);
         for n in 1..=3 {
             report_config_status(&mut log, n, 2, ConfigStatus::Failed);
         }
@@ -114,15 +122,15 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
             [0_u32; 0],
             "a single report does not reveal the size of the group"
         );
-        moved(&mut log, count(&[], 61));
+        apply_step(&mut log, count(&[], 61));
         assert_eq!(
             quarantined_versions(&log),
             [0_u32; 0],
             "three of 61 are less than 5 %"
         );
-        moved(&mut log, count(&[], 60));
+        apply_step(&mut log, count(&[], 60));
         assert_eq!(
-            (quarantined_versions(&log), wanted(&log)),
+            (quarantined_versions(&log), desired_versions(&log)),
             (vec![2], [Some(1); 4])
         );
     }
@@ -146,8 +154,8 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
 fn a_quarantine_leaves_an_audit_record() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
-    moved(&mut log, count(&[1, 2], 4));
+    apply_step(&mut log, full_batch());
+    apply_step(&mut log, count(&[1, 2], 4));
     let before = log.fleet.audit().last;
     let step = step(&log, count(&[3], 4));
     let applied = log.apply(step);
@@ -164,14 +172,14 @@ fn a_quarantine_leaves_an_audit_record() {
 
 /// A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
 #[test]
-fn an_unhealthy_agent_does_not_run_what_failed_on_it() {
+fn applied_clears_a_failure_only_once_the_agent_is_healthy() {
     let failed = |log: &Log| {
         let record = log.fleet.agent(uid(1)).expect("known");
         record.config.failed_hash
     };
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     send_health(&mut log, 1, false);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     for _ in 0..2 {
@@ -208,7 +216,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     };
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
-    moved(&mut log, all());
+    apply_step(&mut log, full_batch());
     sent(&mut log, 2);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applying);
     let mut reverted = log.clone();
@@ -233,7 +241,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     let before = group(&log).revision;
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
     assert!(group(&log).revision > before, "an operator changed it");
-    assert_eq!(wanted(&log), [Some(1); 4], "no batch is open yet");
+    assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
     let (_, _, candidate) = log.fleet.running_rollouts().next().expect("under way");
     assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
     let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
@@ -250,15 +258,15 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
             .failed_hash,
         None
     );
-    moved(&mut log, all());
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    apply_step(&mut log, full_batch());
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     for n in 1..=3 {
-        assert_eq!(wanted(&log), [Some(2); 4]);
+        assert_eq!(desired_versions(&log), [Some(2); 4]);
         report_config_status(&mut log, n, 2, ConfigStatus::Applying);
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
     assert_eq!(
-        (quarantined_versions(&log), wanted(&log)),
+        (quarantined_versions(&log), desired_versions(&log)),
         (vec![2], [Some(1); 4])
     );
 }
@@ -272,7 +280,7 @@ fn quarantined_versions_and_failures_are_limited() {
         for agent in 1..=3 {
             report_config_status(&mut log, agent, n, ConfigStatus::Failed);
         }
-        assert_eq!(wanted(&log), [Some(1); 4]);
+        assert_eq!(desired_versions(&log), [Some(1); 4]);
     }
     assert_eq!(quarantined_versions(&log).len(), QUARANTINED_MAX);
     log.outcome(Proposal::DeleteGroup {

@@ -59,44 +59,44 @@ fn in_canary(on_gate: GateAction) -> Log {
     relabel(&mut log, 1, "canary");
     relabel(&mut log, 2, "canary");
     log.outcome(Proposal::StartRollout(Box::new(request(2, on_gate))));
-    assert_eq!(wanted(&log), [Some(1); 4]);
-    moved(&mut log, open(2));
-    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
+    apply_step(&mut log, open(2));
+    assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     log
 }
 
 fn assert_contained(log: &mut Log) {
     for to in [
         open(2),
-        all(),
+        full_batch(),
         RolloutMove::FirstBatch(vec![uid(3)]),
         RolloutMove::Settle,
     ] {
         assert!(matches!(log.outcome(step(log, to)), Outcome::Rejected(_)));
     }
-    assert_eq!(wanted(log)[2..], [Some(1); 2]);
+    assert_eq!(desired_versions(log)[2..], [Some(1); 2]);
 }
 
 #[test]
 fn only_an_operator_ends_a_manual_stage() {
     let mut log = in_canary(GateAction::RollBack);
     for to in [StageMove::Soak, StageMove::EndSoak] {
-        moved(&mut log, RolloutMove::Stage(to));
+        apply_step(&mut log, RolloutMove::Stage(to));
         assert_contained(&mut log);
     }
     put(&mut log, 2, Pace::AllAtOnce);
     assert_contained(&mut log);
     let first = RolloutCommand::Advance { stage: Some(0) };
     steer(&mut log, first);
-    moved(&mut log, open(2));
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    apply_step(&mut log, open(2));
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     steer(&mut log, first);
     assert!(
         !newest(&log).is_between_stages(),
         "a second click ends no further stage"
     );
     steer(&mut log, ADVANCE);
-    moved(&mut log, RolloutMove::Settle);
+    apply_step(&mut log, RolloutMove::Settle);
 }
 
 #[test]
@@ -105,14 +105,14 @@ fn an_agent_that_leaves_its_stage_keeps_a_version_that_it_was_sent() {
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     relabel(&mut log, 1, "prod");
     relabel(&mut log, 2, "prod");
-    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
+    assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
 }
 
 #[test]
 fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
     let mut log = in_canary(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
-    assert_eq!(wanted(&log), [Some(1); 4]);
+    assert_eq!(desired_versions(&log), [Some(1); 4]);
     for status in [
         ConfigStatus::Failed,
         ConfigStatus::Applying,
@@ -143,7 +143,7 @@ fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
 fn a_gate_that_pauses_counts_from_zero_after_resuming() {
     let mut log = in_canary(GateAction::Pause);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
-    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
+    assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
     assert_eq!(
         steer(&mut log, ADVANCE),
         Outcome::Rejected(Rejection::GateExceeded(newest(&log).id))
@@ -151,7 +151,7 @@ fn a_gate_that_pauses_counts_from_zero_after_resuming() {
     steer(&mut log, RolloutCommand::Resume);
     let stage = newest(&log).stages.remove(0);
     assert_eq!((stage.counted.failed, stage.counts.failed), (0, 1));
-    moved(
+    apply_step(
         &mut log,
         RolloutMove::Count {
             unhealthy: vec![uid(2)],
@@ -166,13 +166,13 @@ fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
     let mut log = in_canary(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     steer(&mut log, RolloutCommand::Pause);
-    moved(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
+    apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
     steer(&mut log, RolloutCommand::Resume);
     steer(&mut log, ADVANCE);
     assert_contained(&mut log);
-    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
-    moved(&mut log, RolloutMove::Stage(StageMove::Hold(None)));
-    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
+    apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(None)));
+    assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     assert_eq!(
         steer(&mut log, RolloutCommand::Cancel),
         Outcome::Rejected(Rejection::RolloutStarted(newest(&log).id))
@@ -212,7 +212,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
             ..request(2, GateAction::RollBack)
         };
         log.outcome(Proposal::StartRollout(Box::new(again)));
-        assert_eq!(wanted(&log)[0] == Some(1), is_rolled_back);
+        assert_eq!(desired_versions(&log)[0] == Some(1), is_rolled_back);
         steer(&mut log, RolloutCommand::Cancel);
         assert_eq!(
             newest(&log).state == RolloutState::Cancelled,
@@ -222,17 +222,17 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
 }
 
 #[test]
-fn a_rollback_leads_only_to_where_the_rollout_began() {
+fn a_rollback_restores_only_the_version_that_the_rollout_started_from() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::AllAtOnce);
     put(&mut log, 3, Pace::SlowStart);
     put(&mut log, 2, Pace::SlowStart);
     steer(&mut log, RolloutCommand::RollBack);
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     log.group("g", 0, "*", Assign::Nothing);
     put(&mut log, 3, Pace::AllAtOnce);
     steer(&mut log, RolloutCommand::RollBack);
-    assert_eq!(wanted(&log), [None; 4]);
+    assert_eq!(desired_versions(&log), [None; 4]);
 }
 
 #[test]
@@ -245,10 +245,14 @@ fn a_revert_during_a_rollback_changes_nothing() {
         log.outcome(revert()),
         Outcome::Rejected(Rejection::NothingToRevert("g".into()))
     );
-    assert_eq!(wanted(&log), [Some(2); 4]);
+    assert_eq!(desired_versions(&log), [Some(2); 4]);
     note(&mut log, true);
     log.outcome(revert());
-    assert_eq!(wanted(&log), [Some(1); 4], "the rollback has ended");
+    assert_eq!(
+        desired_versions(&log),
+        [Some(1); 4],
+        "the rollback has ended"
+    );
 }
 
 #[test]
@@ -259,7 +263,7 @@ fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
     let mut log = in_canary(GateAction::RollBack);
     for _ in 0..2 {
         assert!(reopens(&mut log));
-        moved(&mut log, RolloutMove::Stage(StageMove::Soak));
+        apply_step(&mut log, RolloutMove::Stage(StageMove::Soak));
         assert!(!reopens(&mut log));
         steer(&mut log, RolloutCommand::Pause);
         steer(&mut log, RolloutCommand::Resume);
@@ -273,10 +277,10 @@ fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
 fn a_withdrawal_lowers_the_gate_and_the_stage_that_counted_the_agent() {
     let mut log = in_canary(GateAction::Pause);
     steer(&mut log, ADVANCE);
-    moved(&mut log, open(20));
+    apply_step(&mut log, open(20));
     report_config_status(&mut log, 3, 2, ConfigStatus::Failed);
     let unhealthy = vec![uid(1)];
-    moved(
+    apply_step(
         &mut log,
         RolloutMove::Count {
             unhealthy,
@@ -354,9 +358,9 @@ proptest! {
         for (action, n) in actions {
             act(&mut log, action, n);
             let fleet = &log.fleet;
-            let open: Vec<_> = fleet.rollout_records(None).filter(|one| one.is_open()).collect();
+            let open: Vec<_> = fleet.rollout_records(None).filter(|record| record.is_open()).collect();
             prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));
-            let target = fleet.eventual(fleet.group("g").expect("a group"));
+            let target = fleet.target_version(fleet.group("g").expect("a group"));
             for open in open {
                 prop_assert_eq!(target == Some(&open.to), open.state != RolloutState::RollingBack);
             }

@@ -39,18 +39,18 @@ impl Scene {
                 state,
                 ..OpenedStage::default()
             };
-            let mut seen = StageTally {
+            let mut observed = StageTally {
                 members: 20,
                 running: 20,
                 ..StageTally::default()
             };
             (
                 opened.counts.agents,
-                seen.tally.agents,
-                seen.tally.confirmed,
+                observed.tally.agents,
+                observed.tally.confirmed,
             ) = (20, 20, 20);
             record.stages.push(opened);
-            census.stages.push(seen);
+            census.stages.push(observed);
         }
         Self { record, census }
     }
