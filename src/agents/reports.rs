@@ -259,6 +259,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     });
     if status_differs
         || is_new_failure(update, record)
+        || recovers_after_offer(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())
     {
         return Urgency::Now;
@@ -324,6 +325,13 @@ fn turns_unhealthy(
         .or(stored.map(|stored| stored.healthy));
     let is_unhealthy = update.health.as_ref().is_some_and(|new| !new.healthy);
     was_healthy == Some(true) && is_unhealthy
+}
+
+/// Whether the update ends bad health that a rollout excuses. If it waited, the next problem could be merged with it
+/// and excused too.
+fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
+    let health = record.health.as_ref().zip(update.health.as_ref());
+    health.is_some_and(|(old, new)| old.precedes_offer && new.healthy)
 }
 
 /// Whether a value was reported and differs from the stored one.

@@ -227,3 +227,18 @@ fn bad_health_is_proposed_before_an_offer_only_if_it_was_reported_before() {
     );
     assert_eq!(proposed([&offer, &unhealthy]), [both]);
 }
+
+#[test]
+fn a_recovery_is_urgent_only_after_an_offer() {
+    for (precedes_offer, expected) in [(true, Urgency::Now), (false, Urgency::Deciding)] {
+        let mut record = record();
+        record.health = Some(Health {
+            precedes_offer,
+            ..health(false, "")
+        });
+        assert_eq!(
+            urgency(&health_update(health(true, "")), Some(&record)),
+            expected
+        );
+    }
+}

@@ -109,8 +109,9 @@ fn add_member(
         census.stale.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
+    let is_unhealthy = period.is_some() || open.is_some_and(|open| is_inconclusive(record, open));
     let status = match session {
-        Some(session) => Some(status(record, session, candidate, period.is_some())),
+        Some(session) => Some(status(record, session, candidate, is_unhealthy)),
         None => status_of_absent(record, candidate, placement),
     };
     census.connected += u32::from(session.is_some());
@@ -152,10 +153,7 @@ fn member_progress(
         });
     let has_failed = has_failed
         || broke_before_resume && record.config.has_seen(hash)
-        || opened
-            .or(open.stages.first())
-            .is_some_and(|stage| is_inconclusive(record, stage.opened_ms))
-            && is_confirmed(record, hash);
+        || is_inconclusive(record, open) && is_confirmed(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
     let is_in_earlier_batch = candidate.is_some_and(|candidate| match stage {
         Some(stage) => stage + 1 < open.stages.len(),
@@ -182,10 +180,7 @@ fn status(
 ) -> MemberStatus {
     if candidate.failed.contains(&record.uid) {
         MemberStatus::Failed
-    } else if is_confirmed(record, candidate.hash)
-        && !is_unhealthy
-        && !is_inconclusive(record, candidate.opened_ms)
-    {
+    } else if is_confirmed(record, candidate.hash) && !is_unhealthy {
         MemberStatus::Confirmed
     } else if session.transport == Transport::Http && !record.config.has_seen(candidate.hash) {
         MemberStatus::NotPolled
@@ -248,12 +243,16 @@ fn unhealthy_period(
     })
 }
 
-/// Whether an agent became unhealthy between the opening of its batch or stage and its own offer. It neither counts
+/// Whether an agent became unhealthy between the start of its stage or rollout and its own offer. It neither counts
 /// toward the gate nor confirms the version.
-fn is_inconclusive(record: &AgentRecord, opened_ms: u64) -> bool {
+fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
     let health = record.health.as_ref();
-    opened_ms > 0
-        && health.is_some_and(|health| health.precedes_offer && health.since_ms >= opened_ms)
+    health
+        .filter(|health| health.precedes_offer)
+        .is_some_and(|health| {
+            let stage = open.stages.get(open.stage_of(record).unwrap_or(0));
+            health.since_ms >= stage.map_or(open.started_ms, |stage| stage.opened_ms)
+        })
 }
 
 fn has_stale_failure(record: &AgentRecord, candidate: &Candidate) -> bool {
