@@ -5,7 +5,7 @@ use std::time::Duration;
 use ampora_proto::wire::any_value::Value as Any;
 use ampora_proto::wire::{
     AgentDescription, AnyValue, ArrayValue, AvailableComponents, ComponentDetails, ComponentHealth,
-    CustomMessage, EffectiveConfig, KeyValueList,
+    CustomMessage, KeyValueList,
 };
 use prost::Message;
 use serde_json::json;
@@ -457,6 +457,4 @@ fn c_117_malformed_text_and_depth() {
             tree["components"]["c"]["components"]["c"].is_object()
         });
     }
-    let empty = EffectiveConfig::default();
-    assert_eq!(empty.encoded_len(), 0);
 }

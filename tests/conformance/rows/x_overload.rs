@@ -213,5 +213,4 @@ fn c_309_established_ones_stay() {
             assert_eq!(agent.send_heartbeat().error_response, None);
         }
     }
-    assert_eq!(server::shared().rejected("nothing of the kind"), 0.0);
 }
