@@ -87,7 +87,7 @@ fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
             peer.id = node.0,
             ahead_seconds = ahead_ms / 1_000,
             is_majority_known = clocks.correction_ms.is_some(),
-            "the clock of this node differs from those of the other voters: check its time \
+            "the clock of a node differs from those of the other voters: check its time \
              synchronization"
         );
     }

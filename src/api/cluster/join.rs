@@ -176,7 +176,10 @@ pub(crate) async fn create_token(
     };
     // Make sure that this node accepts the new token immediately.
     api.backend.open_peer_listener().await?;
-    let expires_at = rfc3339(now.wall_ms + ttl_ms);
+    let fleet = api.backend.view().fleet;
+    let stored = fleet.join_tokens().find(|token| token.id == stored_id);
+    // If a request is replayed after its token was removed, that token no longer works.
+    let expires_at = rfc3339(stored.map_or(now.wall_ms, |token| token.created_ms + ttl_ms));
     // A replayed request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| text.encode());
     let first_address = text.addresses.first().map_or("", |address| &**address);
