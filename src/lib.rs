@@ -18,6 +18,7 @@ pub mod live;
 pub mod net;
 pub mod node;
 pub mod opamp;
+pub mod regions;
 pub mod rollouts;
 pub mod simulate;
 pub mod tasks;

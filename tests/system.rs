@@ -15,5 +15,6 @@ mod history;
 mod interop;
 mod listeners;
 mod peer;
+mod regions;
 mod rollout;
 mod support;

@@ -336,6 +336,21 @@ tests:
               summary: "a drops history: spool_full."
               action: docs/operations.md explains each reason
 
+  - name: a region is away, and is then removed
+    interval: 1m
+    input_series:
+      - {series: 'ampora_region_reachable{job="ampora",instance="a",region="eu"}', values: '1x10 0x10 NaN'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: AmporaRegionUnreachable, exp_alerts: []}
+      - {eval_time: 23m, alertname: AmporaRegionUnreachable, exp_alerts: []}
+      - eval_time: 20m
+        alertname: AmporaRegionUnreachable
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, region: eu}
+            exp_annotations:
+              summary: a cannot reach the region eu. Its own agents are not affected.
+              action: ampora regions list
+
   - name: a leader without a quorum
     interval: 1m
     input_series:

@@ -182,6 +182,14 @@ groups:
           summary: "Changes at {{ $labels.instance }} take more than half a second to commit."
           action: check the disks of the voters and the network between them
 
+      - alert: AmporaRegionUnreachable
+        expr: ampora_region_reachable{job="ampora"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach the region {{ $labels.region }}. Its own agents are not affected."
+          action: ampora regions list
+
       - alert: AmporaPostgresSlow
         expr: |
           histogram_quantile(0.95, sum by (job, namespace, target, le) (

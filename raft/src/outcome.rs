@@ -330,4 +330,46 @@ pub enum Rejection {
     /// The rollout has a default plan.
     #[error("rollout {0} has no stages: it advances as agents confirm")]
     RolloutNotStaged(RolloutId),
+    /// The connection with another cluster cannot be changed in this way.
+    #[error(transparent)]
+    Region(#[from] RegionRejection),
+}
+
+/// Why a change to the connection with another cluster was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum RegionRejection {
+    /// The region does not exist.
+    #[error("there is no region {0}")]
+    UnknownRegion(Arc<str>),
+    /// The invitation does not exist.
+    #[error("there is no invitation for {0}")]
+    UnknownInvitation(Arc<str>),
+    /// The name, or the cluster, is already connected in this direction.
+    #[error("{0} is already connected: remove it first")]
+    NameTaken(Arc<str>),
+    /// Another cluster would have the name of this one.
+    #[error("two clusters cannot both be named {0}")]
+    SameName(Arc<str>),
+    /// This cluster already has another name.
+    #[error("the cluster is named {name}, not {wanted}")]
+    OtherName {
+        /// The name of this cluster.
+        name: Arc<str>,
+        /// The name in the request.
+        wanted: Arc<str>,
+    },
+    /// The other cluster is this one.
+    #[error("the invitation is from this cluster: accept it in the invited one")]
+    OwnCluster,
+    /// The invitation was not accepted in time.
+    #[error("the invitation has expired")]
+    InvitationExpired,
+    /// The invitation works only once.
+    #[error("the invitation has already been used")]
+    InvitationUsed,
+    /// The calling cluster does not control the rollout.
+    #[error(
+        "rollout {0} was not started by the calling cluster, or a local operator has stopped it"
+    )]
+    ForeignRollout(RolloutId),
 }

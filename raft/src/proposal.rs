@@ -4,6 +4,7 @@ mod batch;
 mod dispatch;
 mod notes;
 mod proposer;
+mod region;
 mod rollout;
 mod wrapped;
 
@@ -25,6 +26,7 @@ pub use notes::{
     SnapshotStep,
 };
 pub use proposer::ProposerKind;
+pub use region::{ChangeRegion, RegionStep};
 pub use rollout::{
     ForgetFailures, MoveRollout, RolloutCommand, RolloutMove, RolloutNote, StageMove, StageNote,
     StartRollout,
@@ -347,6 +349,8 @@ pub enum Proposal {
     PutRenderedGroup(PutGroup, Box<Rendered>),
     /// Assigns a version to a group with a plan, unless the group has an open rollout.
     StartRollout(Box<StartRollout>),
+    /// Changes the connection with another cluster.
+    ChangeRegion(Box<ChangeRegion>),
 }
 
 /// See [`Proposal::RegisterNode`].

@@ -13,8 +13,8 @@ use crate::outcome::Outcome;
 use crate::records::{
     AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
     Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables,
-    JoinToken, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord,
-    RolloutRules, Silence, Token, TokenNote,
+    JoinToken, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
+    RolloutRecord, RolloutRules, Silence, Token, TokenNote,
 };
 
 /// The key of a row.
@@ -80,6 +80,8 @@ pub enum RowKey {
     Silence(InstanceUid),
     /// The variables of a group.
     Variables(Arc<str>),
+    /// The connections to other clusters.
+    Regions,
 }
 
 /// The value of a row. Variants are only appended.
@@ -145,6 +147,8 @@ pub enum Row {
     Silence(Arc<Silence>),
     /// See [`RowKey::Variables`].
     Variables(Arc<GroupVariables>),
+    /// See [`RowKey::Regions`].
+    Regions(Arc<Regions>),
 }
 
 /// The outcome of a request with an idempotency key.
@@ -179,6 +183,7 @@ impl RowKey {
             | Self::AuditHead
             | Self::Downtime
             | Self::RolloutRules
+            | Self::Regions
             | Self::ClusterHead
             | Self::LogProgress => {}
             Self::Node(id) | Self::Liveness(id) | Self::Peer(id) | Self::MemberNote(id) => {
@@ -257,6 +262,7 @@ impl RowKey {
             40 => Self::BrowserSessions(name()?),
             45 => Self::Silence(InstanceUid::from_bytes(rest.try_into().ok()?)),
             46 => Self::Variables(name()?),
+            60 if rest.is_empty() => Self::Regions,
             _ => return None,
         })
     }
@@ -294,6 +300,7 @@ impl RowKey {
             Self::BrowserSessions(_) => 40,
             Self::Silence(_) => 45,
             Self::Variables(_) => 46,
+            Self::Regions => 60,
         }
     }
 }

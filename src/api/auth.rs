@@ -10,6 +10,7 @@ use super::backend::View;
 use super::browser;
 use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
+use super::regions::{self, RegionKey};
 use super::session::{self, SessionScope, Ticket};
 use crate::access::secrets;
 
@@ -56,6 +57,8 @@ pub(crate) enum Credential {
     },
     /// The headers of a trusted proxy.
     Proxy,
+    /// The key of a node of an invited cluster.
+    Region,
 }
 
 impl From<&Token> for Caller {
@@ -88,6 +91,9 @@ impl Caller {
 /// # Errors
 /// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
+    if request.extensions().get::<RegionKey>().is_some() {
+        return regions::identify(api, request);
+    }
     let headers = request.headers();
     let found = match bearer(headers) {
         Some(text) => token_with_text(api, text).map(|token| Caller::from(&*token)),

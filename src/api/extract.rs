@@ -6,7 +6,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_raft::fleet::Fleet;
+use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Idempotency, Origin, Proposal};
+use ampora_raft::rows::{Row, RowKey};
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use bytes::Bytes;
@@ -56,6 +59,8 @@ pub(crate) struct WriteRequest {
     pub(crate) origin: Origin,
     /// The client's address.
     pub(crate) client: ClientAddr,
+    /// The name of the calling cluster, if another one makes the request.
+    pub(crate) invited: Option<Arc<str>>,
 }
 
 impl WriteRequest {
@@ -87,6 +92,24 @@ impl WriteRequest {
         let audited = proposal.by_operator(self.client.0.to_string().into());
         let committed = api.backend.propose(self.origin.clone(), audited).await?;
         Ok(committed)
+    }
+
+    /// Returns the outcome of this request if it is a repetition, for handlers whose checks would now refuse it.
+    ///
+    /// # Errors
+    ///
+    /// Returns 409 if the idempotency key was used for another request.
+    pub(crate) fn earlier_outcome(&self, fleet: &Fleet) -> Result<Option<Outcome>, Problem> {
+        let Some(given) = &self.origin.idempotency else {
+            return Ok(None);
+        };
+        match fleet.row(&RowKey::Idempotency(Arc::clone(&given.key))) {
+            Some(Row::Idempotency(row)) if row.digest == given.digest => {
+                Ok(Some(row.outcome.clone()))
+            }
+            Some(_) => Err(Rejection::KeyReused.into()),
+            None => Ok(None),
+        }
     }
 
     /// Returns the origin without its idempotency key, for steps that are inherently idempotent.
@@ -187,6 +210,7 @@ impl WriteRequest {
             api.backend.random(),
         )?;
         Ok(WriteRequest {
+            invited: super::regions::calling_cluster(&caller),
             headers: parts.headers,
             body,
             origin: Origin {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -10,7 +11,6 @@ use super::agents::faults::FaultCache;
 use super::backend::View;
 use super::events::EventBus;
 use super::problem::{Code, Problem};
-use super::settings::Limits;
 use crate::live::index::AgentIndex;
 use crate::live::state::StateContext;
 use crate::live::trend::Trend;
@@ -29,11 +29,11 @@ pub(super) struct LiveState {
 }
 
 impl LiveState {
-    pub(super) fn new(limits: &Limits) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             index: Arc::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
-            bus: EventBus::new(limits.streams),
+            bus: EventBus::new(),
             faults: FaultCache::default(),
             trend: Mutex::default(),
         }
@@ -74,10 +74,11 @@ impl Api {
         &self,
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
+        let turn = OptionFuture::from(self.scan_turn.clone().map(Semaphore::acquire_owned)).await;
         let permit = Arc::clone(&self.live.scans).acquire_owned().await;
         let index = self.index().await?;
         blocking(move || {
-            let _permit = permit;
+            let _permits = (turn, permit);
             query(index)
         })
         .await

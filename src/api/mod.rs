@@ -45,6 +45,7 @@ mod probes;
 mod probing;
 pub mod problem;
 mod refusals;
+mod regions;
 mod reject;
 mod request_layer;
 mod rollouts;
@@ -72,6 +73,11 @@ pub struct Api {
     settings: Arc<settings::Settings>,
     /// One permit per request in progress, up to `concurrent_calls`.
     calls: Arc<Semaphore>,
+    /// One permit per event stream.
+    streams: Arc<Semaphore>,
+    /// Set for other clusters, which together scan the agents one query at a time.
+    scan_turn: Option<Arc<Semaphore>>,
+    regions: Arc<regions::RegionRegistry>,
     snapshots: Arc<cluster::snapshots::Snapshots>,
     /// Failed authentication attempts by client.
     attempts: Arc<FailedAttempts>,
@@ -99,7 +105,10 @@ impl Api {
         let snapshots = Arc::new(cluster::snapshots::Snapshots::new(&settings.limits));
         Api {
             backend,
-            live: Arc::new(live::LiveState::new(&settings.limits)),
+            live: Arc::new(live::LiveState::new()),
+            streams: Arc::new(Semaphore::new(settings.limits.streams)),
+            scan_turn: None,
+            regions: Arc::default(),
             journal,
             settings: Arc::new(settings),
             calls,

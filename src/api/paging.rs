@@ -61,6 +61,8 @@ pub enum ListKind {
     Rollouts = 20,
     /// `GET /activity`.
     Activity = 21,
+    /// Any list with `region`.
+    Regions = 30,
 }
 
 /// A request for a page: the list, a hash of its filters, and the page size.

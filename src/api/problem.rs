@@ -127,6 +127,8 @@ codes! {
     InvalidSelector = "invalid_selector", UNPROCESSABLE_ENTITY, false, "the selector is not valid";
     /// A YAML file has a syntax error or a duplicate key, or is not a map.
     InvalidYaml = "invalid_yaml", UNPROCESSABLE_ENTITY, false, "the file is not valid YAML";
+    /// The invitation has expired, was used or removed, or is from this cluster.
+    InvitationRefused = "invitation_refused", CONFLICT, false, "the invitation cannot be accepted";
     /// The other cluster rejected this node; `detail` gives the reason.
     JoinRefused = "join_refused", CONFLICT, false, "the cluster rejected this node";
     /// The agent does not announce the capability that the action requires.
@@ -169,6 +171,16 @@ codes! {
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
+    /// The request exceeds the invitation of the calling cluster; `detail` names the limit.
+    RegionForbidden = "region_forbidden", FORBIDDEN, false, "the invitation does not allow this";
+    /// The name is in use, or the cluster already has another one.
+    RegionNameClash = "region_name_clash", CONFLICT, false, "the names of the clusters clash";
+    /// No region or invitation has this name.
+    RegionNotFound = "region_not_found", NOT_FOUND, false, "no such region";
+    /// The region has given this cluster only the grant `read`.
+    RegionReadOnly = "region_read_only", FORBIDDEN, false, "the region allows no changes";
+    /// The region gave no valid answer in time; `detail` says why and since when.
+    RegionUnreachable = "region_unreachable", BAD_GATEWAY, true, "the region cannot be reached";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
     /// The selector of a group uses a key of filters, such as `state`. Write `reported.KEY` or `server.KEY` for a label of that name.

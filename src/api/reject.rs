@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::outcome::{Outcome, RegionRejection, Rejection};
 
 use super::backend::{ClusterError, ProposeError};
 use super::problem::{Code, Problem};
@@ -63,8 +63,24 @@ impl From<Rejection> for Problem {
                 return Problem::at(Code::ValidationFailed, &**pointer, detail);
             }
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
+            Rejection::Region(rejection) => region_code(rejection),
         };
         Problem::new(code, rejection)
+    }
+}
+
+fn region_code(rejection: &RegionRejection) -> Code {
+    match rejection {
+        RegionRejection::UnknownRegion(_) | RegionRejection::UnknownInvitation(_) => {
+            Code::RegionNotFound
+        }
+        RegionRejection::NameTaken(_)
+        | RegionRejection::SameName(_)
+        | RegionRejection::OtherName { .. } => Code::RegionNameClash,
+        RegionRejection::OwnCluster
+        | RegionRejection::InvitationExpired
+        | RegionRejection::InvitationUsed => Code::InvitationRefused,
+        RegionRejection::ForeignRollout(_) => Code::RegionForbidden,
     }
 }
 

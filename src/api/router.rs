@@ -14,7 +14,7 @@ use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
     Api, activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens,
-    events, freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session,
+    events, groups, onboarding, openapi, probes, regions, request_layer, rollouts, session,
     summary, tokens,
 };
 
@@ -32,7 +32,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    fn new(
+    pub(super) fn new(
         method: Method,
         path: &'static str,
         access: Access,
@@ -87,6 +87,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.extend(live_routes());
     routes.extend(snapshot_routes());
     routes.extend(cluster_routes());
+    routes.extend(regions::routes());
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
     routes.extend(access_routes());
     routes.extend(session_routes());
@@ -349,13 +350,18 @@ pub fn probes_only(api: Api) -> Router {
     assemble(api, probe_routes())
 }
 
-fn assemble(api: Api, routes: Vec<Route>) -> Router {
+/// Returns a router in which each route checks its callers.
+pub(super) fn guarded(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
         let guard = middleware::from_fn_with_state((api.clone(), route.access), guard);
         router = router.route(route.path, route.handler.route_layer(guard));
     }
     router
+}
+
+fn assemble(api: Api, routes: Vec<Route>) -> Router {
+    guarded(&api, routes)
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn_with_state(
@@ -389,7 +395,7 @@ async fn guard(
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(permit.clone());
-            let response = freshness::read(&api, request, next).await;
+            let response = regions::dispatch(&api, request, next).await.into_response();
             drop(permit);
             response
         }

@@ -1,5 +1,6 @@
 //! Settings and limits of the admin listener.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Dashboard;
@@ -8,6 +9,8 @@ use super::hosts::Hosts;
 /// Settings of the REST API.
 #[derive(Clone, Debug)]
 pub struct Settings {
+    /// `cluster.name`.
+    pub cluster_name: Option<Arc<str>>,
     /// `live.coalesce_ms`: the time between two batches of events.
     pub coalesce: Duration,
     /// `opamp.auth: token`: agents enroll, and their tokens give them labels.
@@ -39,6 +42,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
+            cluster_name: None,
             coalesce: Duration::from_millis(250),
             agents_enroll: false,
             ownership_ttl_ms: 10_000,

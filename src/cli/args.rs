@@ -40,6 +40,11 @@ pub fn command() -> clap::Command {
     for name in names {
         root = root.mut_subcommand(name, |command| {
             let is_client = command.get_arguments().any(|arg| arg.get_id() == "url");
+            let crosses_regions = REGION_COMMANDS.contains(&command.get_name());
+            let command = command.mut_args(|arg| match arg.get_id().as_str() {
+                "region" => arg.hide(!crosses_regions),
+                _ => arg,
+            });
             // `backup restore` needs these options to choose the data directory.
             if is_client && command.get_name() != "backup" {
                 hide_connection_options(command)
@@ -73,6 +78,9 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
     }
     command
 }
+
+/// The commands that take `--region`.
+const REGION_COMMANDS: [&str; 4] = ["status", "agents", "groups", "rollouts"];
 
 /// The options that choose a node.
 const CONNECTION_OPTIONS: [&str; 7] = [
@@ -206,6 +214,9 @@ pub struct ClientArgs {
     /// Client certificate with its key, PEM, for nodes with `admin.tls.client_ca_file` [env: `AMPORA_CLIENT_CERT`]
     #[arg(long, value_name = "FILE", global = true)]
     pub client_cert: Option<PathBuf>,
+    /// Another cluster, or `all`; for status, agents, groups and rollouts
+    #[arg(long, value_name = "NAME", global = true)]
+    pub region: Option<String>,
     /// Output format: table, wide, json, yaml or name; json and yaml print the REST response
     /// [default: table]
     #[arg(
@@ -223,6 +234,7 @@ impl ClientArgs {
     fn or(self, leading: Self) -> Self {
         Self {
             url: self.url.or(leading.url),
+            region: self.region.or(leading.region),
             token: self.token.or(leading.token),
             ca_file: self.ca_file.or(leading.ca_file),
             client_cert: self.client_cert.or(leading.client_cert),

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::peer::PeerHandler;
 use crate::cluster::peer::{
     AddressBook, AddressBookError, KeyError, KeyHash, MemberAddress, NodeKey, PeerEndpoint,
-    PeerListener, Peers, RemovalNotice, TrustedKeys,
+    PeerListener, Peers, RegionHandler, RemovalNotice, TrustedKeys,
 };
 use crate::config::Config;
 use crate::entropy::Entropy;
@@ -119,6 +119,11 @@ impl Peering {
     #[must_use]
     pub fn shared_key(&self) -> Option<&NodeKey> {
         self.trust.shared()
+    }
+
+    /// Lets `handler` serve other clusters on the peer listener.
+    pub fn set_region_handler(&self, handler: &Arc<dyn RegionHandler>) {
+        self.trust.set_region_handler(handler);
     }
 
     /// Returns the last known addresses, including this node's. Empty if the peer listener has

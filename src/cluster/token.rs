@@ -12,6 +12,8 @@ use crate::config::Secret;
 
 /// The prefix of every join token, by which people and secret scanners recognize it.
 const PREFIX: &str = crate::config::JOIN_TOKEN_PREFIX;
+/// The prefix of an invitation for another cluster, which has the same encoding.
+const INVITATION_PREFIX: &str = "ampr_";
 
 /// The maximum number of addresses in a token. One reachable address is enough.
 pub const ADDRESSES_MAX: usize = 5;
@@ -115,6 +117,30 @@ impl DecodedJoinToken {
             Some(other) => Err(JoinTokenError::Newer(other)),
             None => Err(JoinTokenError::Damaged),
         }
+    }
+
+    /// Encodes the token as an invitation for another cluster.
+    #[must_use]
+    pub fn encode_invitation(&self) -> String {
+        self.encode().replacen(PREFIX, INVITATION_PREFIX, 1)
+    }
+
+    /// Decodes an invitation, ignoring surrounding whitespace.
+    ///
+    /// # Errors
+    /// Returns the reason if the text is not a valid invitation.
+    pub fn decode_invitation(text: &str) -> Result<Self, &'static str> {
+        let coded = text.trim().strip_prefix(INVITATION_PREFIX);
+        let coded = coded
+            .ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
+        Self::decode(&format!("{PREFIX}{coded}")).map_err(|error| match error {
+            JoinTokenError::MissingPrefix | JoinTokenError::Damaged => {
+                "the invitation is damaged: copy it whole"
+            }
+            JoinTokenError::Older | JoinTokenError::Newer(_) => {
+                "the invitation has the format of another version"
+            }
+        })
     }
 
     /// Derives the key with which the token's holder authenticates.

@@ -4,6 +4,7 @@
 //! environment, host name and paths are passed in [`Sources`], so that tests do not depend on the
 //! process.
 
+mod cluster_name;
 mod combinations;
 mod file;
 mod key;
@@ -34,3 +35,4 @@ pub use self::{
     },
     target::{TargetNode, locate_admin},
 };
+pub use cluster_name::{UNNAMED_CLUSTER, check_cluster_name};

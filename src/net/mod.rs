@@ -22,6 +22,7 @@ pub use accept::accept;
 pub use acceptor::{AcceptError, AcceptedConnection, ConnectionAcceptor, begins_tls};
 pub use certificates::Certificates;
 pub use pem::TlsError;
+pub(crate) use serve::TaskExecutor;
 pub use serve::{HttpLimits, HttpVersion, UpgradableStream, serve_http};
 pub use stream::{MaybeTlsStream, PeekableTcp};
 pub use validity::DateProblem;

@@ -75,7 +75,7 @@ pub type UpgradableStream = Linger<WriteTimeout<MaybeTlsStream>>;
 /// # Errors
 /// Fails if the peer violates the protocol or the connection is lost.
 pub async fn serve_http<A, F, B>(
-    stream: MaybeTlsStream,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     protocol: HttpVersion,
     handler: A,
     limits: HttpLimits,
@@ -182,7 +182,7 @@ async fn idle(bytes: &AtomicU64, timeout: Duration) {
 
 /// Spawns the tasks of an HTTP/2 connection in a [`Tasks`] group.
 #[derive(Clone, Debug)]
-struct TaskExecutor(Tasks);
+pub(crate) struct TaskExecutor(pub(crate) Tasks);
 
 impl<F> hyper::rt::Executor<F> for TaskExecutor
 where
@@ -196,18 +196,18 @@ where
 
 /// A stream that counts its bytes.
 #[derive(Debug)]
-struct CountingStream {
-    stream: WriteTimeout<MaybeTlsStream>,
+struct CountingStream<S> {
+    stream: S,
     bytes: Arc<AtomicU64>,
 }
 
-impl CountingStream {
+impl<S> CountingStream<S> {
     fn count(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
-impl AsyncRead for CountingStream {
+impl<S: AsyncRead + Unpin> AsyncRead for CountingStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -220,7 +220,7 @@ impl AsyncRead for CountingStream {
     }
 }
 
-impl AsyncWrite for CountingStream {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CountingStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

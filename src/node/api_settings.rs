@@ -9,6 +9,7 @@ use crate::config::{Auth, Config};
 pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> api::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     api::settings::Settings {
+        cluster_name: config.cluster.name.as_deref().map(Into::into),
         coalesce: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),

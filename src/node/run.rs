@@ -182,7 +182,8 @@ pub async fn run(
     };
     let backend = NodeBackend::new(parts);
     let (listeners, admin) = listeners.split_admin();
-    let admin = serve_operators(&config, admin, &certificates, &backend, dashboard, journal);
+    let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
+    let admin = serve_operators(&config, admin, &certificates, api, &peering);
 
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
@@ -438,12 +439,11 @@ fn serve_operators(
     config: &Config,
     admin: TcpListener,
     certificates: &ListenerCertificates,
-    backend: &Arc<NodeBackend>,
-    dashboard: Dashboard,
-    journal: Arc<Journal>,
+    api: Api,
+    peering: &Peering,
 ) -> Tasks {
     let tasks = Tasks::new();
-    let api = Api::new(backend.clone(), api_settings(config, dashboard), journal);
+    api.connect_regions(peering, &tasks);
     tasks.spawn(api.clone().publish_events(tasks.stopping()));
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
     let acceptor = certificates.admin_acceptor(config);

@@ -7,7 +7,7 @@ use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 
-use super::{dispatches, frames, history, live, names, peers, rollouts};
+use super::{dispatches, frames, history, live, names, peers, regions, rollouts};
 
 /// The interval at which histogram samples are aggregated. Otherwise they accumulate until the next
 /// scrape.
@@ -66,6 +66,7 @@ impl Metrics {
         peers::register();
         dispatches::register();
         live::register();
+        regions::register();
         rollouts::register();
         history::register();
         for name in [

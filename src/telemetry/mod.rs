@@ -10,4 +10,5 @@ pub mod metrics;
 pub mod names;
 pub mod peers;
 pub mod refusals;
+pub(crate) mod regions;
 mod rollouts;

@@ -57,6 +57,10 @@ pub const ROLLOUTS: &str = "ampora_rollouts";
 pub const ROLLOUT_TRANSITIONS: &str = "ampora_rollout_state_transitions_total";
 /// Counter: rollouts that a gate stopped, by `gate`.
 pub const ROLLOUT_GATE_FIRED: &str = "ampora_rollout_gate_fired_total";
+/// Gauge, `region`.
+pub const REGION_REACHABLE: &str = "ampora_region_reachable";
+/// Histogram, `region`, `outcome`: `ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`.
+pub const REGION_REQUEST_DURATION: &str = "ampora_region_request_duration_seconds";
 /// Gauge, `part`.
 pub const HEALTH_STATE: &str = "ampora_health_state";
 /// Gauge, `version`.

@@ -239,6 +239,7 @@ fn ops_max(key: &RowKey) -> usize {
         RowKey::Rollout(_) => 9,
         RowKey::Dispatch(_) => 9,
         RowKey::Idempotency(_) | RowKey::Variables(_) => 10,
+        RowKey::Regions => 40,
         RowKey::Configuration(_) => 130,
     }
 }

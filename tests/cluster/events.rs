@@ -15,13 +15,13 @@ use crate::support::{Node, eventually};
 const COMMENTS_MAX: usize = 6;
 
 /// A client of `GET /events`. It uses HTTP/1.0, so that the body is not chunked.
-struct Events {
+pub(crate) struct Events {
     reader: BufReader<TcpStream>,
     last_id: String,
 }
 
 impl Events {
-    fn open(node: &Node, token: &str, kinds: &str, last_id: &str) -> Self {
+    pub(crate) fn open(node: &Node, token: &str, kinds: &str, last_id: &str) -> Self {
         let address = node.admin_url.trim_start_matches("http://");
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(4 * SOON)).unwrap();
@@ -63,7 +63,7 @@ impl Events {
     }
 
     /// Reads until each expected event has come, given as its kind and fields of its object. A resync is a failure.
-    fn expect(&mut self, expected: &[(&str, Value)]) {
+    pub(crate) fn expect(&mut self, expected: &[(&str, Value)]) {
         let mut missing = expected.to_vec();
         while !missing.is_empty() {
             for event in self
@@ -78,6 +78,18 @@ impl Events {
                 });
             }
         }
+    }
+
+    /// Reads up to the next line that contains a text, and returns it.
+    pub(crate) fn skip_to(&mut self, text: &str) -> String {
+        let mut comments = 0;
+        let mut lines = (&mut self.reader).lines().map(Result::unwrap);
+        let found = lines.find(|line| {
+            comments += usize::from(line.starts_with(':'));
+            assert!(comments < 2 * COMMENTS_MAX, "still waiting for {text}");
+            line.contains(text)
+        });
+        found.expect("the stream is open")
     }
 
     fn expect_end(mut self) {

@@ -3,7 +3,7 @@
 mod addresses;
 mod dispatches;
 mod duplicates;
-mod events;
+pub(crate) mod events;
 mod joining;
 mod membership;
 mod moving;

@@ -171,6 +171,9 @@ fn every_alert_fires_and_every_panel_has_data() {
     ]);
     prometheus.fires(&["NotScraped"]);
     prometheus.scrape(&cluster);
+    let region = Cluster::of_one();
+    crate::regions::connect(&region, "eu", &cluster, &json!({"name": "us"}));
+    prometheus.fires_after(&["RegionUnreachable"], || drop(region));
     trouble_with_agents(&prometheus, &cluster);
     trouble_with_postgres(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();

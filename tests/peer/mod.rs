@@ -5,7 +5,7 @@
 //! All checks run one after another in one process, because the counters belong to the process.
 
 mod client;
-mod node;
+pub(crate) mod node;
 
 use std::io;
 

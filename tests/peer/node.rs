@@ -22,7 +22,7 @@ use super::client::SOON;
 const REFUSED: &str = "ampora_peer_refused_total";
 
 /// Responds to the requests of these tests.
-struct TestHandler;
+pub(crate) struct TestHandler;
 
 impl PeerHandler for TestHandler {
     fn raft(&self, _from: NodeId, _request: RaftRequest) -> BoxFuture<'_, RaftResponse> {

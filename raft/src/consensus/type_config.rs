@@ -74,6 +74,7 @@ impl fmt::Display for Entry {
             Proposal::SteerRollout { .. } => "SteerRollout",
             Proposal::PutRenderedGroup(..) => "PutRenderedGroup",
             Proposal::StartRollout(_) => "StartRollout",
+            Proposal::ChangeRegion(_) => "ChangeRegion",
             Proposal::DeleteConfiguration { .. } => "DeleteConfiguration",
         };
         write!(f, "{name} by {}", self.origin.actor)

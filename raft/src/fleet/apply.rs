@@ -142,8 +142,9 @@ impl Fleet {
             Proposal::DeleteJoinToken { id } => self.delete_join_token(cx, id),
             Proposal::NoteSilence(notes) => self.note_silence(cx, notes),
             Proposal::StartRollout(given) => self.start_requested_rollout(cx, given),
+            Proposal::ChangeRegion(change) => self.change_region(cx, change),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
-            Proposal::SteerRollout { rollout, to } => self.steer_rollout(cx, *rollout, *to),
+            Proposal::SteerRollout { rollout, to } => self.steer_locally(cx, *rollout, *to),
             Proposal::DeleteConfiguration { name } => self.delete_configuration(cx, name),
         }
     }

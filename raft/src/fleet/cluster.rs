@@ -256,6 +256,7 @@ impl Fleet {
             | RowKey::Enrollment(_)
             | RowKey::TokenNote(_)
             | RowKey::BrowserSessions(_)
+            | RowKey::Regions
             | RowKey::Silence(_)
             | RowKey::Variables(_)
             | RowKey::RolloutRecord(_) => None,

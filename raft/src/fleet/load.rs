@@ -154,6 +154,9 @@ impl Fleet {
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }
+            (RowKey::Regions, Row::Regions(row)) => {
+                std::mem::replace(&mut self.regions, row) != Arc::default()
+            }
             (RowKey::Variables(name), Row::Variables(row)) => {
                 self.variables.insert_cow(Arc::clone(name), row).is_some()
             }

@@ -17,6 +17,7 @@ mod assignment;
 pub mod audit;
 mod browser_sessions;
 mod cancel_dispatch;
+mod change_region;
 mod cluster;
 mod context;
 mod create_dispatch;
@@ -36,6 +37,7 @@ mod forget_agent;
 mod forget_failures;
 mod group_index;
 mod initialize;
+mod invited_rollouts;
 mod join_cluster;
 mod leader_start;
 mod leave_node;
@@ -100,8 +102,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{
     AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
     Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken,
-    Lease, Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules,
-    Silence, Token, TokenNote,
+    Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout, RolloutRecord,
+    RolloutRules, Silence, Token, TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -136,6 +138,7 @@ pub struct Fleet {
     liveness: Table<NodeId, Liveness>,
     leases: Table<Arc<str>, Lease>,
     peers: Table<NodeId, Peer>,
+    regions: Arc<Regions>,
     join_tokens: Table<Arc<str>, JoinToken>,
     head: Arc<ClusterHead>,
     member_notes: Table<NodeId, MemberNote>,

@@ -335,6 +335,7 @@ impl Fleet {
             | RowKey::ClusterHead
             | RowKey::MemberNote(_)
             | RowKey::LogProgress => self.cluster_row(key),
+            RowKey::Regions => self.regions_row().cloned().map(Row::Regions),
             RowKey::Variables(name) => self.variables.get(name).cloned().map(Row::Variables),
             RowKey::Silence(uid) => self.silences.get(uid).cloned().map(Row::Silence),
             RowKey::RolloutRecord(id) => self
@@ -412,6 +413,7 @@ impl Fleet {
             .chain(self.browser_session_keys())
             .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
             .chain(self.variable_keys())
+            .chain(self.regions_row().map(|_| RowKey::Regions))
     }
 
     fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {

@@ -5,7 +5,7 @@
 //! - The fleet gets a new lineage, and its fences and epochs jump beyond any that the old cluster can have assigned.
 //! - All sessions become void, and every agent is asked for its full state.
 //! - Queued instructions that may reach an agent at most once are ended.
-//! - Peers, leases, join tokens and browser sessions are removed.
+//! - Peers, leases, join tokens, invitations and browser sessions are removed.
 
 use std::sync::Arc;
 
@@ -70,6 +70,7 @@ impl Fleet {
         self.forget_cluster(&mut cx);
         self.end_node_tokens(&mut cx, restore.node);
         self.end_all_browser_sessions(&mut cx);
+        self.end_invitations(&mut cx);
         self.void_sessions(&mut cx, restore.made_ms);
         self.end_uncertain_deliveries(&mut cx);
         self.record(&mut cx);

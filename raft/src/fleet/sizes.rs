@@ -5,9 +5,9 @@
 //! option or tag counts 1, a hash 33 and a uid 17 bytes.
 
 use crate::proposal::{
-    Assign, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal, PutGroup,
-    RegisterNode, Rendered, Retention, RolloutMove, RolloutNote, SessionOp, StageMove,
-    StartRollout,
+    Assign, ChangeRegion, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal,
+    PutGroup, RegionStep, RegisterNode, Rendered, Retention, RolloutMove, RolloutNote, SessionOp,
+    StageMove, StartRollout,
 };
 use crate::records::{
     Action, AgentRecord, AgentUpdate, DeliveryError, Description, EnrollmentToken, Health,
@@ -111,6 +111,7 @@ fn move_bytes(to: &RolloutMove) -> usize {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one line for each proposal")]
 fn proposal_bytes(proposal: &Proposal) -> usize {
     match proposal {
         Proposal::Initialize { .. } => 17,
@@ -179,6 +180,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::NoteSilence(notes) => NUMBER + notes.len() * (UID + 2 * NUMBER + 2),
         Proposal::NoteRollouts(notes) => NUMBER + notes.iter().map(note_bytes).sum::<usize>(),
         Proposal::StartRollout(given) => start_bytes(given),
+        Proposal::ChangeRegion(change) => region_bytes(change),
         Proposal::SteerRollout { .. } => NUMBER + 3,
         Proposal::DeleteConfiguration { name } => text(name),
     }
@@ -196,6 +198,30 @@ fn node_bytes(node: &RegisterNode) -> usize {
 
 fn note_bytes(note: &RolloutNote) -> usize {
     7 * NUMBER + 2 + note.stages.len() * 6 * NUMBER
+}
+
+fn region_bytes(change: &ChangeRegion) -> usize {
+    let roster = change.step.roster().map_or(0, |roster| {
+        let addresses: usize = roster.addresses.iter().map(|address| text(address)).sum();
+        UID + 3 * NUMBER + roster.keys.len() * HASH + addresses
+    });
+    let rest = match &change.step {
+        RegionStep::Invite(invitation) => {
+            HASH + (3 + invitation.rollouts.len()) * NUMBER
+                + 4
+                + invitation.selector.as_deref().map_or(0, text)
+        }
+        RegionStep::Accept(..) => HASH,
+        RegionStep::StartRollout(given) => start_bytes(given),
+        RegionStep::SteerRollout(..) => NUMBER + 3,
+        RegionStep::Add(_) => 1,
+        RegionStep::SendVersion(configuration, _) => text(configuration) + NUMBER,
+        RegionStep::Revoke
+        | RegionStep::Remove
+        | RegionStep::UpdateRegion(_)
+        | RegionStep::UpdateInvited(_) => 0,
+    };
+    text(&change.name) + 2 + change.own_name.as_deref().map_or(0, text) + roster + rest
 }
 
 fn start_bytes(given: &StartRollout) -> usize {

@@ -1,7 +1,7 @@
 //! Determines who may make a proposal, and the feature level that it requires.
 
 use super::{Proposal, RolloutMove};
-use crate::fleet::SAFETY_LEVEL;
+use crate::fleet::{SAFETY_LEVEL, SCALE_LEVEL};
 
 /// The kind of caller that may make a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,8 @@ impl Proposal {
             | Self::PutRenderedGroup(..)
             | Self::StartRollout(_)
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
+            Self::ChangeRegion(change) if change.step.is_update() => ProposerKind::System,
+            Self::ChangeRegion(_) => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
             Self::Initialize { .. }
             | Self::RegisterNode(_)
@@ -147,6 +149,7 @@ impl Proposal {
             | Self::PutRenderedGroup(..)
             | Self::StartRollout(_)
             | Self::DeleteConfiguration { .. } => SAFETY_LEVEL,
+            Self::ChangeRegion(_) => SCALE_LEVEL,
         }
     }
 }

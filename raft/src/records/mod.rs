@@ -21,6 +21,7 @@ mod log_progress;
 mod member_note;
 mod node;
 mod peer;
+mod region;
 mod rollout;
 mod rollout_plan;
 mod rollout_record;
@@ -52,6 +53,7 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
+pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
 pub use rollout_plan::{
     ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan,

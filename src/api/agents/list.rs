@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Key, Selector};
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -20,6 +20,7 @@ use crate::api::backend::View;
 use crate::api::extract::{QueryParams, ReadRequest};
 use crate::api::paging::{ListKind, PageRequest, take};
 use crate::api::problem::Problem;
+use crate::api::regions::PageKeys;
 use crate::live::index::{AgentIndex, IndexedAgent, Trigrams};
 use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
 use crate::live::row::AgentRow;
@@ -240,16 +241,24 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<AgentListQuery>,
     reader: ReadRequest,
-) -> Result<Json<AgentPage>, Problem> {
+) -> Result<(Option<Extension<PageKeys>>, Json<AgentPage>), Problem> {
     let role = reader.caller.role;
     authorize_selector(query.selector.as_deref(), role)?;
-    Ok(Json(match query.at.as_deref() {
-        Some(at) => AgentPage::Past(past::list(&api, &query, at).await?),
-        None => AgentPage::Current(current(&api, &query, role).await?),
-    }))
+    if let Some(at) = query.at.as_deref() {
+        return Ok((
+            None,
+            Json(AgentPage::Past(past::list(&api, &query, at).await?)),
+        ));
+    }
+    let (keys, list) = current(&api, &query, role).await?;
+    Ok((Some(Extension(keys)), Json(AgentPage::Current(list))))
 }
 
-async fn current(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentList, Problem> {
+async fn current(
+    api: &Api,
+    query: &AgentListQuery,
+    role: Role,
+) -> Result<(PageKeys, AgentList), Problem> {
     let criteria = Criteria::parse(query, role)?;
     let order = Order::parse(query.sort.as_deref().unwrap_or("uid"), role);
     let order =
@@ -274,14 +283,16 @@ async fn current(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentL
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
-        (
-            take(found.into_iter(), &page, |agent| {
-                order.key(agent).to_bytes()
-            }),
-            index,
-        )
+        let key = |agent: &Arc<IndexedAgent>| order.key(agent);
+        let (agents, next) = take(found.into_iter(), &page, |agent| key(agent).to_bytes());
+        let keys = agents
+            .iter()
+            .map(key)
+            .map(|key| (key.to_ordered_bytes(), key.to_bytes()))
+            .collect();
+        (agents, next, keys, index)
     });
-    let ((agents, next), index) = scan.await?;
+    let (agents, next, keys, index) = scan.await?;
     let view = View::from(&*index);
     let mut presenter = AgentPresenter::new(api, &view);
     let records: Vec<_> = agents
@@ -302,10 +313,11 @@ async fn current(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentL
         }));
         AgentItem::Row(Box::new(row))
     });
-    Ok(AgentList {
+    let list = AgentList {
         items: items.collect(),
         r#continue: next,
         applied_index: index.applied_index,
         total: is_unfiltered.then(|| index.total()),
-    })
+    };
+    Ok((PageKeys { page, keys }, list))
 }

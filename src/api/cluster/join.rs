@@ -151,8 +151,7 @@ pub(crate) async fn create_token(
         JOIN_USES_MAX.into(),
     )?;
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
-    let ttl = form.ttl_seconds.unwrap_or(TTL_SECONDS);
-    let ttl_ms = check_range("/ttl_seconds", ttl, TTL_SECONDS_MAX)? * 1_000;
+    let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let text = generate_token(&api, &view);
@@ -198,6 +197,15 @@ pub(crate) async fn create_token(
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
+/// Checks the lifetime of a join token or an invitation.
+pub(in crate::api) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
+    Ok(check_range(
+        "/ttl_seconds",
+        seconds.unwrap_or(TTL_SECONDS),
+        TTL_SECONDS_MAX,
+    )? * 1_000)
+}
+
 fn check_range(pointer: &str, value: u64, max: u64) -> Result<u64, Problem> {
     if (1..=max).contains(&value) {
         return Ok(value);
@@ -207,7 +215,7 @@ fn check_range(pointer: &str, value: u64, max: u64) -> Result<u64, Problem> {
 }
 
 /// Generates a join token. It lists this node's peer address first, then those of the voters.
-fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
+pub(in crate::api) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
     let mut secret = [0; 32];
     secret[..16].copy_from_slice(&api.backend.random());
     secret[16..].copy_from_slice(&api.backend.random());
@@ -342,6 +350,7 @@ fn user_data(view: &View) -> Option<&'static str> {
         (fleet.groups(None).next().is_some(), "groups"),
         (fleet.dispatches(None).next().is_some(), "dispatches"),
         (tokens, "tokens"),
+        (*fleet.regions() != Arc::default(), "regions"),
         (
             fleet.enrollment_tokens(None).next().is_some(),
             "enrollment tokens",

@@ -122,7 +122,7 @@ pub(super) fn users(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationU
     users
 }
 
-fn find(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
+pub(super) fn find(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
     let view = api.backend.view();
     let found = view.fleet.configuration(name).cloned().ok_or_else(|| {
         Problem::new(
@@ -269,7 +269,7 @@ async fn audit_raw_read(
 }
 
 /// Looks up a version by its number or as `newest`.
-fn find_version<'a>(
+pub(super) fn find_version<'a>(
     configuration: &'a Configuration,
     text: &str,
     pointer: &str,

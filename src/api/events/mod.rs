@@ -24,8 +24,10 @@ use super::agents::filter::{invalid, parse_uids, query_filter, split_list};
 use super::extract::{QueryParams, ReadRequest};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
+use super::regions::RegionWatch;
 use super::{Api, auth};
 use crate::live::events::{EventId, Interest, LiveKind, Subscription};
+use crate::regions::frames::is_shared;
 
 /// The media type of the stream.
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";
@@ -109,13 +111,15 @@ pub(crate) async fn subscribe(
         .extensions_mut()
         .remove::<super::request_layer::RequestPermit>();
     let role = reader.caller.role;
-    let interest = query.interest(role)?;
+    let mut interest = query.interest(role)?;
+    if reader.caller.credential == auth::Credential::Region {
+        interest.kinds.retain(|kind| is_shared(kind.as_str()));
+    }
     let bus = &api.live.bus;
-    let slot = Arc::clone(&bus.slots).try_acquire_owned().map_err(|_| {
-        let max = api.settings.limits.streams;
+    let slot = Arc::clone(&api.streams).try_acquire_owned().map_err(|_| {
         Problem::new(
             Code::Overloaded,
-            format_args!("this node already serves {max} event streams"),
+            "this node has reached its limit of event streams",
         )
     })?;
     // A new node publishes its first state before its cluster has a lineage.
@@ -134,6 +138,10 @@ pub(crate) async fn subscribe(
         Some(id) => format!(": open\nid: {id}\n\n"),
         None => ": open\n\n".to_owned(),
     };
+    let regions = interest
+        .kinds
+        .contains(&LiveKind::RegionChanged)
+        .then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), interest);
     let written_ms = api.backend.now().boot_ms;
     let open = OpenStream {
@@ -141,6 +149,7 @@ pub(crate) async fn subscribe(
         request,
         role,
         subscription,
+        regions,
         after,
         written_ms,
         _slot: slot,
@@ -161,6 +170,7 @@ struct OpenStream {
     request: http::Request<()>,
     role: Role,
     subscription: Subscription,
+    regions: Option<RegionWatch>,
     /// The id from which the stream has yet to resume.
     after: Option<String>,
     /// Boot time of the last chunk.
@@ -182,7 +192,11 @@ impl OpenStream {
             }
             let now = self.api.backend.now();
             let due_ms = (self.written_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
-            let chunk = match self.subscription.read(now.wall_ms) {
+            let regions = self
+                .regions
+                .as_mut()
+                .and_then(|watch| watch.changes(&self.api, now.wall_ms));
+            let chunk = match regions.or_else(|| self.subscription.read(now.wall_ms)) {
                 Some(chunk) if !chunk.is_empty() => chunk,
                 _ if due_ms == 0 => ": keep-alive\n\n".to_owned(),
                 Some(_) => {

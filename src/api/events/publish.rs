@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Mutex, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -14,10 +14,9 @@ use crate::live::events::{AgentChange, EventBatch, EventId, Ring};
 use crate::live::state::Condition;
 use crate::live::trend::HealthSample;
 
-/// The events of a node and the slots of its subscribers.
+/// The events of a node.
 pub(in crate::api) struct EventBus {
     pub(super) ring: watch::Sender<Ring>,
-    pub(super) slots: Arc<Semaphore>,
     /// Ends all streams.
     pub(super) closed: CancellationToken,
     /// The state after the last batch.
@@ -25,10 +24,9 @@ pub(in crate::api) struct EventBus {
 }
 
 impl EventBus {
-    pub(in crate::api) fn new(streams: usize) -> Self {
+    pub(in crate::api) fn new() -> Self {
         Self {
             ring: watch::Sender::default(),
-            slots: Arc::new(Semaphore::new(streams)),
             closed: CancellationToken::new(),
             published: Mutex::default(),
         }

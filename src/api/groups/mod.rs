@@ -19,9 +19,9 @@ use std::sync::Arc;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Proposal, PutGroup};
 use ampora_raft::records::{Group, Pace, Role, Variables};
-use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
@@ -43,6 +43,7 @@ use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::paging::{ListKind, PageRequest, take};
 use super::precondition;
 use super::problem::{Code, Problem};
+use super::regions::PageKeys;
 use super::reject::{outcome_error, validate_name};
 
 /// Maximum number of attempts to render a change. A node that was behind has caught up after the first rejection.
@@ -64,7 +65,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<GroupListQuery>,
     reader: ReadRequest,
-) -> Result<Json<GroupList>, Problem> {
+) -> Result<(Extension<PageKeys>, Json<GroupList>), Problem> {
     let text = query.text.as_deref();
     let page = PageRequest::new(ListKind::Groups, query.limit.as_deref(), &[text])?;
     let after = page
@@ -77,6 +78,10 @@ pub(crate) async fn list(
     let groups = groups.filter(|group| name_contains(&group.name, text));
     let (items, next) = take(groups, &page, |group| group.name.as_bytes());
     let names: Vec<_> = items.iter().map(|group| Arc::clone(&group.name)).collect();
+    let keys = names
+        .iter()
+        .map(|name| (name.as_bytes().to_vec(), name.as_bytes().to_vec()))
+        .collect();
     let member_counts = api.scan(move |_| of_groups(&index, &names)).await?;
     let items = items
         .into_iter()
@@ -85,11 +90,12 @@ pub(crate) async fn list(
             GroupBody::of(&view.fleet, group, &member_counts).redacted_for(reader.caller.role)
         })
         .collect();
-    Ok(Json(GroupList {
+    let list = GroupList {
         applied_index: view.applied_index,
         r#continue: next,
         items,
-    }))
+    };
+    Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
 
 /// Returns whether a lowercase name contains the search text, ignoring the text's case.

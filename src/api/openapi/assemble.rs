@@ -10,6 +10,7 @@ use super::operation::{HeaderSpec, Operation, ResponseSpec, Schemas};
 use super::parameters;
 use crate::api::auth::{Access, role_name};
 use crate::api::problem::{Code, MEDIA_TYPE, ProblemBody};
+use crate::api::regions;
 use crate::api::router::{Route, routes};
 
 const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
@@ -35,6 +36,7 @@ const TAGS: &[(&str, &str)] = &[
     ),
     ("dispatches", "Instructions to agents and their deliveries."),
     ("cluster", "Membership, leadership and snapshots."),
+    ("regions", "Other clusters, and their invitations."),
     ("activity", "Operator changes and fleet events."),
     ("audit", "The hash-chained record of changes."),
     ("tokens", "Credentials for this API."),
@@ -66,6 +68,7 @@ pub(crate) fn document() -> Value {
             collect(&mut schemas, operation.response_schemas, true);
         }
     }
+    regions::describe_fields(&mut schemas);
     let tags: Vec<_> = TAGS
         .iter()
         .map(|(name, text)| json!({"name": name, "description": text}))

@@ -25,7 +25,7 @@ pub use reference::reference;
 
 use super::{
     activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens, events,
-    groups, onboarding, probes, rollouts, session, summary, tokens,
+    groups, onboarding, probes, regions, rollouts, session, summary, tokens,
 };
 
 /// Collects the operation descriptions of all modules.
@@ -40,6 +40,7 @@ fn operations() -> Vec<Operation> {
         rollouts::operations(),
         dispatches::operations(),
         cluster::operations(),
+        regions::operations(),
         activity::operations(),
         audit::operations(),
         tokens::operations(),
@@ -51,6 +52,7 @@ fn operations() -> Vec<Operation> {
     ]
     .into_iter()
     .flatten()
+    .map(Operation::with_region)
     .collect()
 }
 

@@ -9,6 +9,7 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::api::problem::Code;
+use crate::api::regions;
 
 /// The named schemas that a type refers to.
 pub(super) type Schemas = Vec<(String, RefOr<Schema>)>;
@@ -140,6 +141,15 @@ impl Operation {
             self.codes.insert(Code::ContinueInvalid);
         }
         self.errors(&[Code::InvalidParameter])
+    }
+
+    /// Adds the parameter `region` if the route crosses regions.
+    pub(super) fn with_region(mut self) -> Operation {
+        if let Some((parameter, codes)) = regions::describe_parameter(&self.method, self.path) {
+            self.query.push(parameter);
+            self.codes.extend(codes);
+        }
+        self
     }
 
     /// Adds a request header.

@@ -1,5 +1,6 @@
 //! `/rollouts`: starts, lists and steers rollouts.
 
+mod import;
 mod plan;
 mod preview;
 pub(super) mod response;
@@ -11,12 +12,13 @@ mod tests;
 
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RolloutCommand};
-use axum::Json;
+use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand};
 use axum::extract::State;
+use axum::{Extension, Json};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+pub(super) use self::import::import;
 pub(crate) use self::spec::operations;
 pub(crate) use self::start::start;
 
@@ -25,6 +27,7 @@ use super::Api;
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
+use super::regions::{self, PageKeys};
 use super::reject::outcome_error;
 use crate::rollouts::phase::{self, STATES};
 
@@ -49,7 +52,7 @@ pub(crate) struct RolloutListQuery {
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<RolloutListQuery>,
-) -> Result<Json<RolloutList>, Problem> {
+) -> Result<(Extension<PageKeys>, Json<RolloutList>), Problem> {
     let wanted = query.state.as_deref();
     if wanted.is_some_and(|state| state != "open" && !STATES.contains(&state)) {
         let detail = format!("state must be open or one of {}", STATES.join(", "));
@@ -80,14 +83,24 @@ pub(crate) async fn list(
             Some(state) => state == phase::state(&view.fleet, record),
         });
     let (items, next) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
-    Ok(Json(RolloutList {
+    // Ids of different regions are unrelated, so their lists are merged by time.
+    let keys = items
+        .iter()
+        .map(|record| {
+            [!record.started_ms, record.id.0]
+                .map(|number| number.to_be_bytes().to_vec())
+                .into()
+        })
+        .collect();
+    let list = RolloutList {
         applied_index: view.applied_index,
         r#continue: next,
         items: items
             .into_iter()
             .map(|record| RolloutBody::of(&view.fleet, record, now))
             .collect(),
-    }))
+    };
+    Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
 
 /// `GET /rollouts/{id}`.
@@ -167,9 +180,11 @@ async fn steer(
     write: &WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
     let rollout = parse_id(id)?;
-    let committed = write
-        .propose(api, Proposal::SteerRollout { rollout, to })
-        .await?;
+    let proposal = match &write.invited {
+        Some(cluster) => regions::change(cluster, None, RegionStep::SteerRollout(rollout, to)),
+        None => Proposal::SteerRollout { rollout, to },
+    };
+    let committed = write.propose(api, proposal).await?;
     respond(api, committed.outcome)
 }
 

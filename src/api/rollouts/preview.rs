@@ -145,7 +145,7 @@ pub(super) async fn require_members(
 }
 
 /// Visits the members of a group that accept remote configuration.
-async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
+pub(super) async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
     let selector = fleet.group(group).map(|group| &group.selector);
     let mut scan = AgentScan::new(fleet.search(selector));
     while let Some(agents) = scan.next().await {

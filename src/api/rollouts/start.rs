@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::ids::RolloutId;
+use ampora_proto::config::Files;
+use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, Rendered, StartRollout};
+use ampora_raft::proposal::{Proposal, RegionStep, Rendered, StartRollout};
 use ampora_raft::records::StagedPlan;
 use axum::Json;
 use axum::extract::State;
@@ -17,13 +18,14 @@ use utoipa::ToSchema;
 use super::plan::{NewStage, OnGate, RolloutGates, RolloutWindow, invalid};
 use super::preview::{RolloutPreview, require_members};
 use super::respond;
-use crate::api::Api;
+use crate::api::backend::View;
 use crate::api::extract::{QueryParams, WriteRequest};
-use crate::api::groups::dry_run::{self, ChangeQuery};
+use crate::api::groups::dry_run::{self, ChangeQuery, DryRun};
 use crate::api::groups::render::GroupChange;
 use crate::api::groups::{NewAssignment, RENDER_ATTEMPTS};
 use crate::api::problem::Problem;
 use crate::api::reject::{outcome_error, validate_name};
+use crate::api::{Api, regions};
 use crate::rollouts::schedule::Schedule;
 use crate::view::timestamp::parse_rfc3339;
 
@@ -49,12 +51,16 @@ pub(super) struct NewRollout {
     replaces: Option<String>,
     /// Starts even if connected agents lack some components of the version.
     #[serde(default)]
-    allow_missing: bool,
+    pub(super) allow_missing: bool,
+    /// Runs the rollout in this region, with a version of this cluster. Needs `max_affected`.
+    region: Option<String>,
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    pub(super) max_affected: Option<usize>,
 }
 
 impl NewRollout {
     /// Returns the proposal, with a version that is not rendered yet.
-    fn read(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
+    pub(super) fn read(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
         let name = |text, pointer| {
             validate_name(text).map_err(|problem| invalid(pointer, problem.detail()))
         };
@@ -118,10 +124,54 @@ pub(crate) async fn start(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewRollout = write.json()?;
-    let mut start = form.read(api.backend.now().wall_ms)?;
-    let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&start.group)));
-    for _ in 0..RENDER_ATTEMPTS {
-        let view = api.backend.view();
+    let query = query.or_max(form.max_affected);
+    let start = form.read(api.backend.now().wall_ms)?;
+    if let Some(region) = form.region.filter(|region| **region != *api.own_region()) {
+        return regions::start_rollout(&api, &region, &form.configuration, query, &write).await;
+    }
+    let starter = Starter {
+        api: &api,
+        write: &write,
+        query,
+        allow_missing: form.allow_missing,
+    };
+    starter.run(start).await
+}
+
+/// Checks and proposes a rollout in this cluster.
+pub(super) struct Starter<'a> {
+    pub(super) api: &'a Api,
+    pub(super) write: &'a WriteRequest,
+    pub(super) query: ChangeQuery,
+    pub(super) allow_missing: bool,
+}
+
+impl Starter<'_> {
+    /// Starts the rollout, or previews it in a dry run.
+    pub(super) async fn run(&self, mut start: StartRollout) -> Result<Response, Problem> {
+        let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&start.group)));
+        for _ in 0..RENDER_ATTEMPTS {
+            let view = self.api.backend.view();
+            let (proposal, dry_run) = self.prepare(&view, &mut start, &BTreeMap::new()).await?;
+            if let Some(dry_run) = dry_run.filter(|_| self.query.is_dry_run()) {
+                return Ok(Json(RolloutPreview::of(dry_run).await?).into_response());
+            }
+            let outcome = self.write.propose(self.api, proposal).await?.outcome;
+            if outcome != outdated {
+                return created(self.api, outcome);
+            }
+        }
+        Err(outcome_error(outdated))
+    }
+
+    /// Renders the version and checks the rollout against `view`. `loaded` has the files that are not stored yet.
+    pub(super) async fn prepare(
+        &self,
+        view: &View,
+        start: &mut StartRollout,
+        loaded: &BTreeMap<ConfigHash, Files>,
+    ) -> Result<(Proposal, Option<DryRun>), Problem> {
+        let Self { api, write, .. } = *self;
         if let Some(plan) = &start.plan {
             require_members(&view.fleet, &start.group, plan).await?;
             plan.check()?;
@@ -130,30 +180,32 @@ pub(crate) async fn start(
             group: start.group_change(),
             variables: None,
         };
-        let prepared = change.prepare(&api, &view.fleet, &BTreeMap::new()).await?;
+        let prepared = change.prepare(api, &view.fleet, loaded).await?;
         if let Proposal::PutRenderedGroup(_, rendered) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
-        let proposal = Proposal::StartRollout(Box::new(start.clone()));
+        let given = Box::new(start.clone());
+        let proposal = match &write.invited {
+            Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(given)),
+            None => Proposal::StartRollout(given),
+        };
         // A rejection is left for `apply`, because this node may be behind.
-        let tried = dry_run::apply_to_copy(&api, &view, write.step_origin(), &proposal);
-        if !form.allow_missing
+        let tried = dry_run::apply_to_copy(api, view, write.step_origin(), &proposal);
+        if !self.allow_missing
             && let Ok((after, _)) = tried
         {
             prepared
-                .check_components(&api, &after.fleet, &start.group)
+                .check_components(api, &after.fleet, &start.group)
                 .await?;
         }
-        let dry_run = dry_run::run_on(&api, &view, query, &write, &proposal).await?;
-        if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
-            return Ok(Json(RolloutPreview::of(dry_run).await?).into_response());
-        }
-        let outcome = write.propose(&api, proposal).await?.outcome;
-        if outcome != outdated {
-            let body = respond(&api, outcome)?;
-            let location = [(header::LOCATION, format!("/api/v1/rollouts/{}", body.id))];
-            return Ok((StatusCode::CREATED, location, body).into_response());
-        }
+        let dry_run = dry_run::run_on(api, view, self.query, write, &proposal).await?;
+        Ok((proposal, dry_run))
     }
-    Err(outcome_error(outdated))
+}
+
+/// Responds with a rollout that has started.
+pub(super) fn created(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
+    let body = respond(api, outcome)?;
+    let location = [(header::LOCATION, format!("/api/v1/rollouts/{}", body.id))];
+    Ok((StatusCode::CREATED, location, body).into_response())
 }

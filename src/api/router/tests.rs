@@ -80,13 +80,14 @@ async fn writes_require_an_operator_and_administration_an_admin() {
     for route in routes() {
         let guarded = [
             "/api/v1/audit",
+            "/api/v1/regions/invitations",
             "/api/v1/cluster/join-tokens",
             "/api/v1/cluster/snapshots",
             "/api/v1/tokens",
             "/api/v1/enrollment-tokens",
         ];
-        let changes_cluster =
-            route.path.starts_with("/api/v1/cluster") && route.method != Method::GET;
+        let area = route.path.split('/').nth(3).unwrap_or_default();
+        let changes_cluster = ["cluster", "regions"].contains(&area) && route.method != Method::GET;
         let is_guarded = guarded.iter().any(|path| route.path.starts_with(path));
         let needs = if route.path.starts_with("/api/v1/session") {
             Role::Viewer
@@ -101,13 +102,8 @@ async fn writes_require_an_operator_and_administration_an_admin() {
             Role::Operator
         };
         if route.access != Access::Open {
-            assert_eq!(
-                route.access,
-                Access::Needs(needs),
-                "{} {}",
-                route.method,
-                route.path
-            );
+            let (method, path) = (route.method, route.path);
+            assert_eq!(route.access, Access::Needs(needs), "{method} {path}");
         }
     }
 }

@@ -233,7 +233,7 @@ pub(crate) async fn create_link(
     let (scope, left_ms) = match caller.credential {
         Credential::Token => (SessionScope::Cluster, SESSION_MS),
         Credential::Session { scope, left_ms, .. } => (scope, left_ms),
-        Credential::Proxy => {
+        Credential::Proxy | Credential::Region => {
             return Err(Problem::new(
                 Code::Forbidden,
                 "users of a proxy sign in at the proxy",
@@ -319,7 +319,7 @@ impl Session {
         let (via, left_ms) = match caller.credential {
             Credential::Token => ("token", None),
             Credential::Session { left_ms, .. } => ("cookie", Some(left_ms)),
-            Credential::Proxy => ("proxy", None),
+            Credential::Proxy | Credential::Region => ("proxy", None),
         };
         Session {
             expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),

@@ -105,7 +105,7 @@ impl FleetSummary {
                 paused,
             },
             cluster: ClusterSummary {
-                name: None,
+                name: api.cluster_name(fleet),
                 quorum: status.quorum,
                 nodes: nodes.len(),
                 live: nodes.len() - down.len(),

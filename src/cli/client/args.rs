@@ -6,8 +6,8 @@ use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
     directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand,
-    groups::GroupsCommand, http::Call, rollouts::RolloutsCommand, times::time,
-    tokens::TokensCommand,
+    groups::GroupsCommand, http::Call, regions::RegionsCommand, rollouts::RolloutsCommand,
+    times::time, tokens::TokensCommand,
 };
 use crate::cli::args::ConnectionArgs;
 
@@ -43,6 +43,8 @@ Examples:
     Dispatch(ResourceArgs<DispatchCommand>),
     /// Show the nodes of the cluster, add and remove them
     Cluster(ResourceArgs<ClusterCommand>),
+    /// Connect this cluster with others
+    Regions(ResourceArgs<RegionsCommand>),
     /// Show who changed what, and verify the records
     Audit(ResourceArgs<AuditCommand>),
     /// Manage the access tokens of people and programs
@@ -61,6 +63,14 @@ impl ConnectionArgs {
 }
 
 impl ClientCommand {
+    /// Returns `true` if the command takes `--region`.
+    pub(super) fn crosses_regions(&self) -> bool {
+        matches!(
+            self,
+            Self::Status(_) | Self::Agents(_) | Self::Groups(_) | Self::Rollouts(_)
+        )
+    }
+
     /// Takes the connection options out of the command.
     pub(super) fn take_connection(&mut self) -> ConnectionArgs {
         if let Self::Groups(resource) = self {
@@ -84,6 +94,7 @@ impl ClientCommand {
             Self::Rollouts(resource) => &mut resource.connection,
             Self::Dispatch(resource) => &mut resource.connection,
             Self::Cluster(resource) => &mut resource.connection,
+            Self::Regions(resource) => &mut resource.connection,
             Self::Audit(resource) => &mut resource.connection,
             Self::Tokens(resource) => &mut resource.connection,
             Self::Enrollment(resource) => &mut resource.connection,

@@ -55,6 +55,7 @@ pub(super) fn find(
     connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<ClientSettings, CliError> {
+    reject_region(&connection)?;
     let env_var = |name: &str| {
         let value = process.environment.get(name);
         value.filter(|value| !value.is_empty()).cloned()
@@ -125,6 +126,16 @@ pub(super) fn find(
         trust,
         identity,
     })
+}
+
+/// Fails if the command has not taken `--region` out of its options.
+fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
+    if connection.client.region.is_some() {
+        return Err(CliError::Usage(
+            "--region applies only to status, agents, groups and rollouts",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the configured data directory, or that of the system service if the default one does not

@@ -11,7 +11,8 @@ use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table, version};
+use super::regions::scope::list_table;
+use super::text::{RenderOptions, age, card, cell, counted, found, items, number, version};
 use super::watch;
 use crate::cli::CliError;
 
@@ -328,7 +329,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
     });
     let empty = "no groups: create one with `ampora groups put dev --selector env=dev --config \
          CONFIGURATION`";
-    table(&head, rows.collect(), empty)
+    list_table(response, &head, rows.collect(), empty)
 }
 
 fn details_text(group: &Value, options: &RenderOptions) -> String {

@@ -1,6 +1,8 @@
 //! The HTTP client of the command line, with time and size limits, idempotency keys, and up to two
 //! retries if the node allows them.
 
+mod pages;
+
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -27,8 +29,6 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const RETRIES_MAX: u32 = 2;
 /// Upper limit for `Retry-After`.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The largest page size that the REST API allows.
-const PAGE_ITEMS: u32 = 1000;
 
 /// The body of a request.
 #[derive(Debug, Clone)]
@@ -106,6 +106,8 @@ struct Attempt {
 pub(super) struct Client {
     http: reqwest::Client,
     connection: ClientSettings,
+    /// The value of `region` in every call.
+    pub(super) region: Option<String>,
 }
 
 impl Client {
@@ -136,7 +138,11 @@ impl Client {
             .timeout(CALL_TIMEOUT)
             .build()
             .map_err(|error| unreachable(&connection.url, &error))?;
-        Ok(Self { http, connection })
+        Ok(Self {
+            http,
+            connection,
+            region: None,
+        })
     }
 
     /// Returns the base URL, without a trailing slash.
@@ -183,55 +189,6 @@ impl Client {
         Ok(body
             .filter(is_report)
             .map(|body| RestResponse { status, body }))
-    }
-
-    /// Fetches up to `limit` items of a list. Returns the last response with the items of all pages
-    /// in `field`; its `continue` token points to the rest.
-    pub(super) async fn pages(
-        &self,
-        call: Call<'_>,
-        field: &str,
-        limit: Option<u32>,
-    ) -> Result<Value, ClientError> {
-        let mut items: Vec<Value> = Vec::new();
-        let mut token: Option<String> = None;
-        let mut is_complete = true;
-        loop {
-            let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
-            let page_size = limit.map_or(PAGE_ITEMS, |limit| {
-                limit.saturating_sub(fetched).min(PAGE_ITEMS)
-            });
-            let page = call
-                .clone()
-                .with("limit", Some(page_size))
-                .with("continue", token.as_ref());
-            let mut response = self.get(page).await?;
-            let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
-                return Err(ClientError::UnexpectedResponse {
-                    url: self.base().to_owned(),
-                    status: StatusCode::OK.as_u16(),
-                    reason: format!("the list has no `{field}`"),
-                });
-            };
-            let is_empty = page.is_empty();
-            items.extend(page);
-            is_complete &= response["complete"] != false;
-            let next = response.get("continue").and_then(Value::as_str);
-            let is_enough = limit.is_some_and(|limit| items.len() >= limit as usize);
-            match next {
-                // A page can be empty if the node reached its scan limit.
-                Some(next) if !is_enough && (!is_empty || token.as_deref() != Some(next)) => {
-                    token = Some(next.to_owned());
-                }
-                Some(_) | None => {
-                    response[field] = Value::Array(items);
-                    if !is_complete {
-                        response["complete"] = Value::Bool(false);
-                    }
-                    return Ok(response);
-                }
-            }
-        }
     }
 
     async fn attempt(&self, call: &Call<'_>, path: &[&str], key: Option<&str>) -> Attempt {
@@ -311,6 +268,11 @@ impl Client {
         let mut request = self.http.request(call.method.clone(), self.address(path));
         if !call.query.is_empty() {
             request = request.query(&call.query);
+        }
+        // A new rollout names its region in the body.
+        let names_region = call.method == Method::POST && call.path == ["rollouts"];
+        if let Some(region) = self.region.as_ref().filter(|_| !names_region) {
+            request = request.query(&[("region", region)]);
         }
         if let Some(key) = key {
             request = request.header(crate::api::idempotency::HEADER, key);

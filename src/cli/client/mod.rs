@@ -36,6 +36,7 @@ mod instruct;
 mod naming;
 mod output;
 mod problem;
+mod regions;
 mod rollouts;
 mod status;
 mod text;
@@ -62,9 +63,16 @@ impl CommandContext {
         self.output.show(response, view, SystemClock.wall_ms())
     }
 
-    /// Prints a list, with a note if it is truncated.
+    /// Prints a list, with a note if it is truncated. Fails if the only region that was asked is missing.
     fn show_list(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
+        let missing = regions::scope::missing(response);
+        if !missing.is_empty() && self.client.region.as_deref() != Some("*") {
+            return Err(CliError::Failed(missing.trim_end().to_owned()));
+        }
         self.show(response, view)?;
+        if !missing.is_empty() && !self.output.is_human_readable() {
+            note(missing.trim_end());
+        }
         if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string)
         {
             note("there are more: raise --limit");
@@ -82,7 +90,11 @@ pub(super) fn run(
     leading_args: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    let connection = command.take_connection().or(leading_args);
+    let mut connection = command.take_connection().or(leading_args);
+    let region = connection
+        .client
+        .region
+        .take_if(|_| command.crosses_regions());
     let output = output(&connection, process);
     if let ClientCommand::Backup(resource) = &command
         && let Some(result) =
@@ -91,9 +103,14 @@ pub(super) fn run(
         return result;
     }
     let client = Client::new(connect::find(connection, process)?)?;
-    let context = CommandContext { client, output };
+    let mut context = CommandContext { client, output };
     let runtime = runtime()?;
-    let result = runtime.block_on(execute(command, &context));
+    let result = runtime.block_on(async {
+        if let Some(region) = region {
+            context.enter_region(region).await?;
+        }
+        execute(command, &context).await
+    });
     // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
     result
@@ -126,6 +143,7 @@ async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(),
         ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,
         ClientCommand::Dispatch(resource) => dispatch::run(context, resource.command).await,
         ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
+        ClientCommand::Regions(resource) => regions::run(context, resource.command).await,
         ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
         ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
         ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::CommandContext;
 use super::error::ClientError;
 use super::http::Call;
+use super::regions::scope::missing;
 use super::text::{cell, items, number};
 
 /// Minimum length of a UID prefix. A shorter one would match too many agents.
@@ -58,6 +59,10 @@ impl AgentName {
                 .filter(|agent| cell(agent, "/instance_uid").starts_with(&start))
                 .cloned()
                 .collect();
+        }
+        let missing = missing(&matching);
+        if found.is_empty() && !missing.is_empty() {
+            return Err(ClientError::UnresolvedName(missing.trim_end().to_owned()));
         }
         single_uid(text, &found)
     }

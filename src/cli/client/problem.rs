@@ -90,6 +90,8 @@ impl Problem {
             "version_quarantined" => {
                 "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it"
             }
+            "region_not_found" | "region_unreachable" => "`ampora regions list` shows all regions",
+            "region_read_only" => "the other cluster must invite this one with `--grant rollouts`",
             "rollout_not_found" => "`ampora rollouts list` shows all rollouts",
             "group_not_found" => "`ampora groups list` shows all groups",
             "dispatch_not_found" => "`ampora dispatch list` shows the dispatches of the last days",

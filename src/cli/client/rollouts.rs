@@ -14,6 +14,7 @@ use super::args::{LimitArgs, WatchArgs, name};
 use super::groups::FileArgs;
 use super::http::Call;
 use super::output::Renderers;
+use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
@@ -226,7 +227,7 @@ fn list_text(answer: &Value, options: &RenderOptions) -> String {
         row
     });
     let empty = "no rollouts: `ampora groups put GROUP --config NAME` starts one";
-    table(&head, rows.collect(), empty)
+    list_table(answer, &head, rows.collect(), empty)
 }
 
 fn details_text(rollout: &Value, options: &RenderOptions) -> String {
@@ -238,6 +239,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
         ("plan", cell(rollout, "/plan")),
         ("state", state(rollout)),
     ];
+    lines.extend(found(rollout, "/region").map(|region| ("cluster", region)));
     lines.extend(found(rollout, "/reason").map(|reason| ("reason", reason)));
     lines.extend(found(rollout, "/until").map(|until| ("until", until)));
     lines.extend(stages::plan_lines(rollout));

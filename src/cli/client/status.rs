@@ -8,6 +8,7 @@ use super::cluster;
 use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
+use super::regions::scope::SUMMARY;
 use super::text::{RenderOptions, card, cell, counted, found, items, number};
 use super::watch;
 use crate::cli::CliError;
@@ -18,6 +19,10 @@ const VIEW: Renderers = Renderers {
 };
 
 pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
+    if context.client.region.is_some() {
+        let fetch = async || context.client.get(Call::get(&["summary"])).await;
+        return watch::show(context, args.watch, SUMMARY, fetch).await;
+    }
     let is_ready = std::cell::Cell::new(true);
     let fetch = async || {
         let (response, ready) = fetch_status(context).await?;

@@ -81,10 +81,11 @@ async fn follow(context: &CommandContext, events: Call<'_>, changed: &Notify) ->
 }
 
 /// Fields that change while nothing happens.
-const VOLATILE: [&str; 8] = [
+const VOLATILE: [&str; 9] = [
     "applied_index",
     "expires_in_ms",
     "lag",
+    "last_contact",
     "last_log_index",
     "last_seen",
     "last_seen_exact",

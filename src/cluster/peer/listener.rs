@@ -22,7 +22,7 @@ use super::frames::FRAME_BYTES_MAX;
 use super::join_proof::{ChannelBinding, channel};
 use super::key::{KeyHash, NodeKey};
 use super::serve::{CallMemory, SMALL_BYTES, ServeContext, serve};
-use super::trust::{PeerIdentity, TrustedKeys, peer_key, server_settings};
+use super::trust::{PeerIdentity, REGION_PROTOCOL, TrustedKeys, peer_key, server_settings};
 use crate::clock::SystemClock;
 use crate::net;
 use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, WriteTimeout, count_cut};
@@ -236,6 +236,10 @@ async fn serve_caller(
     address_permit: AddressPermit,
 ) {
     let PeerCredentials { key, channel } = credentials;
+    if stream.get_ref().1.alpn_protocol() == Some(REGION_PROTOCOL) {
+        drop(address_permit);
+        return serve_region(state, stream, key, peer).await;
+    }
     let context = |frame_bytes_max, calls_max| ServeContext {
         key,
         channel,
@@ -265,7 +269,7 @@ async fn serve_caller(
             }
             // Unauthenticated connections must not evict a member.
             slot.begin_request();
-            let permit = MemberPermit::take(state, key);
+            let permit = KeyPermit::take(state, key);
             let context = context(FRAME_BYTES_MAX, u64::MAX);
             tokio::select! {
                 ended = serve(stream, &context) => ended,
@@ -276,6 +280,21 @@ async fn serve_caller(
     if let Err(error) = ended {
         tracing::debug!(peer.address = %peer, %error, "a peer connection failed");
     }
+}
+
+/// Serves a node of another cluster. Its connection can be evicted, so it never keeps a member out.
+async fn serve_region(
+    state: &Arc<PeerListenerState>,
+    stream: TlsStream<WriteTimeout<TcpStream>>,
+    key: KeyHash,
+    peer: SocketAddr,
+) {
+    let handler = state.trust.region_handler(&key);
+    let Some(serving) = handler.map(|handler| handler.serve(stream, key, peer)) else {
+        return PeerRejection::Key.count();
+    };
+    let permit = KeyPermit::take(state, key);
+    permit.ended.run_until_cancelled(serving).await;
 }
 
 /// Logs a connection with this node's own key. The caller runs on a copy of this data directory, since a node never
@@ -336,14 +355,14 @@ impl Drop for AddressPermit {
     }
 }
 
-/// Counts a connection against the limit of its member.
-struct MemberPermit {
+/// Counts a connection against the limit of its key.
+struct KeyPermit {
     state: Arc<PeerListenerState>,
     key: KeyHash,
     ended: CancellationToken,
 }
 
-impl MemberPermit {
+impl KeyPermit {
     fn take(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
         let ended = CancellationToken::new();
         let mut members = state.members.lock();
@@ -364,7 +383,7 @@ impl MemberPermit {
     }
 }
 
-impl Drop for MemberPermit {
+impl Drop for KeyPermit {
     fn drop(&mut self) {
         self.ended.cancel();
         let mut members = self.state.members.lock();

@@ -12,6 +12,7 @@ mod key;
 mod link;
 mod listener;
 mod outages;
+mod region;
 mod serve;
 mod trust;
 
@@ -25,6 +26,7 @@ pub use client::{Peers, announce_address, hello_at, join};
 pub use key::{KeyError, KeyHash, NodeKey};
 pub use link::KeyRejected;
 pub use listener::PeerListener;
+pub use region::{RegionHandler, RegionStream, connect_region};
 pub use trust::{PeerIdentity, TrustedKeys};
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! reused.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use ampora_raft::ids::NodeId;
 use arc_swap::ArcSwap;
@@ -23,9 +23,12 @@ use sha2::{Digest, Sha256};
 
 use super::calls::RemovalNotice;
 use super::key::{KeyHash, NodeKey, hash_of};
+use super::region::RegionHandler;
 
 /// The ALPN protocol name. An incompatible framing needs a new name.
 const PROTOCOL: &[u8] = b"ampora-peer/1";
+/// The ALPN protocol name for HTTP/2 between clusters.
+pub(super) const REGION_PROTOCOL: &[u8] = b"ampora-region/1";
 
 /// The authenticated identity of an incoming connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub enum PeerIdentity {
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys {
     known: Arc<ArcSwap<KeySets>>,
+    /// Decides on the keys of other clusters. It is weak because the handler refers to the whole node.
+    regions: Arc<OnceLock<Weak<dyn RegionHandler>>>,
     /// The key derived from `cluster.secret`, and the server name under which this node presents it.
     shared: Option<Arc<(NodeKey, String)>>,
 }
@@ -109,6 +114,19 @@ impl TrustedKeys {
         });
     }
 
+    /// Accepts the clusters that `handler` trusts, for as long as it exists. Only the first call has an effect.
+    pub fn set_region_handler(&self, handler: &Arc<dyn RegionHandler>) {
+        drop(self.regions.set(Arc::downgrade(handler)));
+    }
+
+    /// Returns the handler for other clusters if it trusts `key`.
+    pub(super) fn region_handler(&self, key: &KeyHash) -> Option<Arc<dyn RegionHandler>> {
+        self.regions
+            .get()?
+            .upgrade()
+            .filter(|handler| handler.trusts(key))
+    }
+
     /// Returns the identity for `key`, or `None` if it is not trusted.
     pub fn caller(&self, key: &KeyHash) -> Option<PeerIdentity> {
         let known = self.known.load();
@@ -168,7 +186,7 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(callers))
         .with_cert_resolver(Arc::new(keys));
-    settings.alpn_protocols = vec![PROTOCOL.to_vec()];
+    settings.alpn_protocols = vec![PROTOCOL.to_vec(), REGION_PROTOCOL.to_vec()];
     // A resumed session presents no certificate, so a revoked key would stay accepted.
     settings.session_storage = Arc::new(NoServerSessionStorage {});
     settings.send_tls13_tickets = 0;
@@ -196,11 +214,11 @@ pub(super) fn client_settings(
     Ok(settings)
 }
 
-/// Returns the peer's key after a completed handshake, if it negotiated the peer protocol.
+/// Returns the peer's key after a completed handshake, if it negotiated one of the protocols.
 pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
-    let is_peer_protocol = connection.alpn_protocol() == Some(PROTOCOL);
+    connection.alpn_protocol()?;
     let certificate = connection.peer_certificates()?.first()?;
-    hash_of(certificate).ok().filter(|_| is_peer_protocol)
+    hash_of(certificate).ok()
 }
 
 /// Verifies the key of the server.
@@ -269,10 +287,14 @@ impl ClientCertVerifier for ClientKeyVerifier {
         _intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.trust.caller(&hash_of(end_entity)?) {
+        let key = hash_of(end_entity)?;
+        match self.trust.caller(&key) {
             Some(
                 PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_),
             ) => Ok(ClientCertVerified::assertion()),
+            None if self.trust.region_handler(&key).is_some() => {
+                Ok(ClientCertVerified::assertion())
+            }
             // The client receives an `access_denied` alert.
             None => Err(Error::InvalidCertificate(
                 CertificateError::ApplicationVerificationFailure,

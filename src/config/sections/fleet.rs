@@ -68,6 +68,8 @@ impl Default for RolloutSection {
 /// Membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSection {
+    /// The name under which other clusters know this one.
+    pub name: Option<String>,
     /// Maximum number of voters; odd.
     pub voters: u32,
     /// How much of the log is retained for lagging members.
@@ -99,6 +101,7 @@ pub const JOIN_TOKEN_PREFIX: &str = "ampj_";
 impl Default for ClusterSection {
     fn default() -> Self {
         Self {
+            name: None,
             voters: 5,
             log: LogLimits::default(),
             join: None,
@@ -265,6 +268,21 @@ pub(super) const KEYS: &[ConfigKey] = &[
                 DisplayValue::path,
             )
         },
+    },
+    ConfigKey {
+        name: "cluster.name",
+        takes: "a-z, 0-9 and -, ≤ 31 bytes",
+        default: "none",
+        meaning: "The name of this cluster among regions. The first invitation stores it in the log; \
+             without it, the cluster takes the name that the other side uses.",
+        effect: KeyStatus::Now,
+        set: |config, raw| {
+            let name = raw.text()?;
+            crate::config::check_cluster_name(name)?;
+            config.cluster.name = Some(name.to_owned());
+            Ok(())
+        },
+        show: |config| DisplayValue::optional(config.cluster.name.as_deref(), DisplayValue::text),
     },
     ConfigKey {
         name: "cluster.voters",

@@ -184,7 +184,7 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
 }
 
 /// Returns the lines `event` and `data`. JSON has no raw line breaks, so an agent cannot inject a line.
-pub(super) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
+pub(crate) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
     let (kind, at) = (kind.as_str(), rfc3339(at_ms));

@@ -25,6 +25,18 @@ impl SortKey {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
 
+    /// Returns bytes that compare like the key. Regions are merged by them, so they must not change.
+    pub(crate) fn to_ordered_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(2 * self.value.len() + 18);
+        // Two zeros end the value, and sort before an escaped zero within it.
+        for &byte in &self.value {
+            bytes.push(byte);
+            bytes.extend((byte == 0).then_some(1));
+        }
+        bytes.extend([0, 0].iter().chain(self.uid.as_bytes()));
+        bytes
+    }
+
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (value, uid) = bytes.split_last_chunk()?;
         Some(Self {

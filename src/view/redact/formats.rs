@@ -4,7 +4,7 @@
 use super::{Span, classify};
 
 /// Token prefixes of well-known services, with the minimum number of characters that follow.
-const PREFIXES: [(&str, usize); 31] = [
+const PREFIXES: [(&str, usize); 32] = [
     ("AIza", 20),
     ("AKIA", 12),
     ("ASIA", 12),
@@ -13,6 +13,7 @@ const PREFIXES: [(&str, usize); 31] = [
     ("SG.", 16),
     ("amp_", 16),
     ("ampj_", 16),
+    ("ampr_", 16),
     ("dckr_pat_", 10),
     ("dop_v1_", 16),
     ("dt0c01.", 12),

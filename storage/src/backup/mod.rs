@@ -202,6 +202,7 @@ fn kind_name(key: &RowKey) -> &'static str {
         RowKey::EnrollmentToken(_) => "enrollment_tokens",
         RowKey::Enrollment(_) => "enrollments",
         RowKey::BrowserSessions(_) => "browser_sessions",
+        RowKey::Regions => "regions",
         RowKey::TokenNote(_) => "token_notes",
         RowKey::Liveness(_) => "liveness",
         RowKey::Lease(_) => "leases",

@@ -9,6 +9,7 @@ mod backup;
 mod history;
 mod log;
 mod proposals;
+mod regions;
 mod rows;
 mod silence;
 mod stages;

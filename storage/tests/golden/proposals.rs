@@ -78,6 +78,7 @@ const KINDS: &[&str] = &[
     "delete_configuration",
     "put_rendered_group",
     "start_rollout",
+    "change_region",
 ];
 
 fn kind(proposal: &Proposal) -> &'static str {
@@ -140,6 +141,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::DeleteConfiguration { .. } => "delete_configuration",
         Proposal::PutRenderedGroup(..) => "put_rendered_group",
         Proposal::StartRollout(_) => "start_rollout",
+        Proposal::ChangeRegion(_) => "change_region",
     }
 }
 
@@ -441,6 +443,7 @@ fn proposals() -> Vec<Proposal> {
     all.push(super::silence::proposal());
     all.push(super::variables::proposal());
     all.extend(super::stages::proposals());
+    all.extend(super::regions::proposals());
     all.extend(access::tokens());
     all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();

@@ -52,6 +52,7 @@ const KINDS: &[&str] = &[
     "log_progress",
     "silence",
     "variables",
+    "regions",
     "rollout_record",
 ];
 
@@ -86,6 +87,7 @@ fn kind(row: &Row) -> &'static str {
         Row::LogProgress(_) => "log_progress",
         Row::Silence(_) => "silence",
         Row::Variables(_) => "variables",
+        Row::Regions(_) => "regions",
         Row::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -121,6 +123,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
         RowKey::LogProgress => "log_progress",
         RowKey::Silence(_) => "silence",
         RowKey::Variables(_) => "variables",
+        RowKey::Regions => "regions",
         RowKey::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -388,7 +391,7 @@ fn rows() -> Vec<Row> {
     rows.extend(cluster::progress());
     rows.extend(rollouts::records());
     rows.extend(super::variables::rows());
-    [rows, super::stages::rows()].concat()
+    [rows, super::stages::rows(), super::regions::rows()].concat()
 }
 
 /// Returns a record whose texts have this many bytes.
@@ -482,6 +485,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::LogProgress,
         RowKey::Silence(uid(8)),
         RowKey::Variables("edge".into()),
+        RowKey::Regions,
         RowKey::RolloutRecord(RolloutId(264)),
     ];
     let mut names = Vec::new();

@@ -446,7 +446,8 @@ impl Cluster {
         created["token"].as_str().expect("a text").to_owned()
     }
 
-    fn command(&self, slot: u64, args: &[&str]) -> (bool, String, String) {
+    /// Runs a command. Returns whether it succeeded, its output and its error output.
+    pub(crate) fn command(&self, slot: u64, args: &[&str]) -> (bool, String, String) {
         let output = self
             .node(slot)
             .ampora()

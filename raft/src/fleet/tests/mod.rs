@@ -18,6 +18,7 @@ mod labels;
 mod limits;
 mod model;
 mod properties;
+mod regions;
 mod restore;
 mod retention;
 mod rollout;

@@ -473,6 +473,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::NoteProgress(_)
         | Proposal::NoteClock(_)
         | Proposal::ChangeBrowserSessions(..)
+        | Proposal::ChangeRegion(_)
         | Proposal::DeleteJoinToken { .. }
         | Proposal::NoteRollouts(_)
         | Proposal::NoteSilence(_)
@@ -483,8 +484,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::NoteSnapshot(_) => {}
         Proposal::NoteVersionRead(read) => {
             if let Some(known) = fleet.configurations(None).next() {
-                read.configuration = Arc::clone(&known.name);
-                read.version = known.newest;
+                (read.configuration, read.version) = (Arc::clone(&known.name), known.newest);
             }
         }
         Proposal::ForgetAgent { agent, fence } => *fence = fence.and(fence_of(*agent)),

@@ -70,6 +70,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteClock(_) => "note clock",
         Proposal::NoteVersionRead(_) => "note version read",
         Proposal::ChangeBrowserSessions(..) => "browser sessions",
+        Proposal::ChangeRegion(_) => "region",
         Proposal::DeleteJoinToken { .. } => "delete join token",
         Proposal::NoteSilence(_) => "note silence",
         Proposal::NoteRollouts(_) => "note rollouts",

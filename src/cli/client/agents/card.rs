@@ -31,6 +31,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
         ("state", state(agent, options)),
         ("group", cell(agent, "/group")),
     ];
+    lines.extend(found(agent, "/region").map(|region| ("cluster", region)));
     lines.extend(health(agent, options));
     lines.extend(config(agent, options));
     lines.extend(packages(agent));

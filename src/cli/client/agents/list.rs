@@ -3,9 +3,8 @@
 use serde_json::Value;
 
 use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{
-    RenderOptions, age, cell, found, items, short_hash, table, version,
-};
+use crate::cli::client::regions::scope::list_table;
+use crate::cli::client::text::{RenderOptions, age, cell, found, items, short_hash, version};
 
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {
@@ -60,7 +59,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         Some(hint) => format!("no agents\nhint: {hint}"),
         None => "no agents".to_owned(),
     };
-    table(&head, rows.collect(), &empty)
+    list_table(response, &head, rows.collect(), &empty)
 }
 
 /// Formats the health that the agent reports.

@@ -245,7 +245,7 @@ async fn list(
         let call = call.clone();
         let list = context.client.pages(call, "items", filter.limit.limit);
         let mut list = list.await?;
-        if items(&list, "items").is_empty() {
+        if items(&list, "items").is_empty() && context.client.region.is_none() {
             // Report an unknown group; an empty list would hide the typo.
             if let Some(group) = &filter.group {
                 context.client.get(Call::get(&["groups", group])).await?;

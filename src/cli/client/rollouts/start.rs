@@ -81,6 +81,9 @@ pub(super) async fn run(session: &CommandContext, args: StartArgs) -> Result<(),
     body["configuration"] = json!({"name": args.assign.name, "version": args.assign.version});
     body["replaces"] = args.replaces.map(|id| id.to_string()).into();
     body["allow_missing"] = args.allow_missing.into();
+    if let Some(region) = &session.client.region {
+        body["region"] = region.as_str().into();
+    }
     let call = Call::new(Method::POST, &["rollouts"])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);

@@ -1,0 +1,233 @@
+//! `ChangeRegion`: invites, adds and removes other clusters, and records their keys and addresses.
+
+use std::sync::Arc;
+
+use super::audit::Json;
+use super::context::{Context, check_length};
+use super::{Fleet, limit_reached};
+use crate::outcome::{Outcome, RegionRejection, Rejection};
+use crate::proposal::{ChangeRegion, RegionStep};
+use crate::records::{Invitation, Region, Regions, Roster};
+use crate::rows::RowKey;
+
+impl Fleet {
+    /// Returns the name of this cluster and its connections to other clusters.
+    pub fn regions(&self) -> &Arc<Regions> {
+        &self.regions
+    }
+
+    pub(super) fn regions_row(&self) -> Option<&Arc<Regions>> {
+        (*self.regions != Regions::default()).then_some(&self.regions)
+    }
+
+    pub(super) fn change_region(
+        &mut self,
+        cx: &mut Context<'_>,
+        change: &ChangeRegion,
+    ) -> Result<Outcome, Rejection> {
+        for name in change.own_name.iter().chain([&change.name]) {
+            check_length(name, Regions::NAME_BYTES_MAX, "name of a cluster")?;
+        }
+        if let RegionStep::StartRollout(start) = &change.step {
+            return self.start_invited_rollout(cx, &change.name, start);
+        }
+        if let RegionStep::SteerRollout(id, to) = change.step {
+            return self.steer_invited_rollout(cx, &change.name, id, to);
+        }
+        if let Some(roster) = change.step.roster() {
+            if !roster.is_valid() {
+                return Err(Rejection::TooLarge(
+                    "keys and addresses of a cluster".into(),
+                ));
+            }
+            if roster.lineage == self.meta.lineage {
+                return Err(RegionRejection::OwnCluster.into());
+            }
+        }
+        let mut regions = Regions::clone(&self.regions);
+        regions.perform(cx, &change.name, &change.step)?;
+        regions.settle_name(change.own_name.as_ref())?;
+        if regions.added.len().max(regions.invitations.len()) > Regions::MAX {
+            return Err(limit_reached("regions or invitations", Regions::MAX));
+        }
+        if change.step == RegionStep::Revoke
+            && let Some(before) = self.regions.invitations.get(&change.name).cloned()
+        {
+            self.cancel_invited_rollouts(cx, &before);
+            cx.audit(
+                "region.revoke",
+                &change.name,
+                Json::from(&before),
+                Json::Null,
+            );
+        }
+        self.put_regions(cx, regions);
+        Ok(Outcome::Done)
+    }
+
+    /// Ends all invitations after a restore, because they may have been used or revoked since the backup.
+    pub(super) fn end_invitations(&mut self, cx: &mut Context<'_>) {
+        let mut regions = Regions::clone(&self.regions);
+        regions.invitations.clear();
+        regions.name.take_if(|_| regions.added.is_empty());
+        self.put_regions(cx, regions);
+    }
+
+    pub(super) fn put_regions(&mut self, cx: &mut Context<'_>, regions: Regions) {
+        if *self.regions != regions {
+            cx.dirty(RowKey::Regions);
+            self.regions = Arc::new(regions);
+        }
+    }
+}
+
+impl Regions {
+    fn perform(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        step: &RegionStep,
+    ) -> Result<(), Rejection> {
+        let unknown = || RegionRejection::UnknownRegion(Arc::clone(name));
+        let uninvited = || RegionRejection::UnknownInvitation(Arc::clone(name));
+        match step {
+            RegionStep::Invite(invitation) => {
+                let selector = invitation.selector.as_deref().unwrap_or_default();
+                check_length(selector, Invitation::SELECTOR_BYTES_MAX, "selector")?;
+                let before = self
+                    .invitations
+                    .insert(Arc::clone(name), invitation.clone());
+                if before
+                    .as_ref()
+                    .is_some_and(|before| before.roster.is_some())
+                {
+                    return Err(RegionRejection::NameTaken(Arc::clone(name)).into());
+                }
+                let before = Json::of(before.as_ref());
+                cx.audit("region.invite", name, before, invitation.into());
+            }
+            RegionStep::Accept(hash, roster) => {
+                let invitation = self
+                    .invitations
+                    .get_mut(name)
+                    .filter(|known| known.hash == *hash);
+                accept(cx, name, invitation.ok_or_else(uninvited)?, roster)?;
+            }
+            RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(uninvited)?),
+            RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
+            RegionStep::Add(region) => {
+                let mut added = self.added.iter();
+                let taken = added.find(|(other, known)| {
+                    *other == name || known.roster.lineage == region.roster.lineage
+                });
+                if let Some((taken, _)) = taken {
+                    return Err(RegionRejection::NameTaken(Arc::clone(taken)).into());
+                }
+                self.added.insert(Arc::clone(name), region.clone());
+                cx.audit("region.add", name, Json::Null, region.into());
+            }
+            RegionStep::Remove => {
+                let before = self.added.remove(name).ok_or_else(unknown)?;
+                cx.audit("region.remove", name, Json::from(&before), Json::Null);
+            }
+            RegionStep::UpdateRegion(roster) => {
+                update(
+                    &mut self.added.get_mut(name).ok_or_else(unknown)?.roster,
+                    roster,
+                );
+            }
+            RegionStep::UpdateInvited(roster) => {
+                let known = self
+                    .invitations
+                    .get_mut(name)
+                    .and_then(|known| known.roster.as_mut());
+                update(known.ok_or_else(uninvited)?, roster);
+            }
+            RegionStep::SendVersion(configuration, version) => {
+                self.added.get(name).ok_or_else(unknown)?;
+                let sent = Json::object([
+                    ("configuration", configuration.into()),
+                    ("version", (*version).into()),
+                ]);
+                cx.audit("region.send_version", name, Json::Null, sent);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives this cluster its name, or checks it. No other cluster may have the same one.
+    fn settle_name(&mut self, wanted: Option<&Arc<str>>) -> Result<(), RegionRejection> {
+        let Some(name) = self.name.as_ref().or(wanted).cloned() else {
+            return Ok(());
+        };
+        if let Some(wanted) = wanted.filter(|wanted| **wanted != name) {
+            return Err(RegionRejection::OtherName {
+                name,
+                wanted: Arc::clone(wanted),
+            });
+        }
+        if self.added.contains_key(&name) || self.invitations.contains_key(&name) {
+            return Err(RegionRejection::SameName(name));
+        }
+        self.name = (!self.added.is_empty() || !self.invitations.is_empty()).then_some(name);
+        Ok(())
+    }
+}
+
+fn accept(
+    cx: &mut Context<'_>,
+    name: &str,
+    invitation: &mut Invitation,
+    roster: &Roster,
+) -> Result<(), RegionRejection> {
+    let is_expired = invitation.expires_ms <= cx.deadline_ms;
+    match &invitation.roster {
+        // The first answer may have been lost.
+        Some(known)
+            if !is_expired && (known.lineage, &known.keys) == (roster.lineage, &roster.keys) =>
+        {
+            Ok(())
+        }
+        Some(_) => Err(RegionRejection::InvitationUsed),
+        None if is_expired => Err(RegionRejection::InvitationExpired),
+        None => {
+            let before = Json::from(&*invitation);
+            invitation.roster = Some(roster.clone());
+            cx.audit("region.accept", name, before, Json::from(&*invitation));
+            Ok(())
+        }
+    }
+}
+
+fn update(known: &mut Roster, reported: &Roster) {
+    if reported.supersedes(known) {
+        known.clone_from(reported);
+    }
+}
+
+fn cluster_id(roster: &Roster) -> Json {
+    Json::text(format_args!("{:032x}", roster.lineage))
+}
+
+impl From<&Invitation> for Json {
+    fn from(invitation: &Invitation) -> Self {
+        Self::object([
+            (
+                "cluster_id",
+                Self::of(invitation.roster.as_ref().map(cluster_id)),
+            ),
+            ("grant", invitation.grant.as_str().into()),
+            ("max_affected", Self::of(invitation.max_affected)),
+            ("selector", Self::of(invitation.selector.as_ref())),
+        ])
+    }
+}
+
+impl From<&Region> for Json {
+    fn from(region: &Region) -> Self {
+        Self::object([
+            ("cluster_id", cluster_id(&region.roster)),
+            ("grant", region.grant.as_str().into()),
+        ])
+    }
+}

@@ -1,0 +1,104 @@
+//! The rollouts that invited clusters have started here. A cluster controls its own until a local operator stops them.
+
+use std::sync::Arc;
+
+use super::audit::Json;
+use super::context::Context;
+use super::{Fleet, limit_reached};
+use crate::ids::RolloutId;
+use crate::outcome::{Outcome, RegionRejection, Rejection};
+use crate::proposal::{RolloutCommand, StartRollout};
+use crate::records::{Grant, Invitation, Regions};
+
+impl Fleet {
+    /// Returns the invitation of a cluster that may run rollouts, and that controls `rollout`.
+    fn controlling(
+        &self,
+        name: &Arc<str>,
+        rollout: Option<RolloutId>,
+    ) -> Result<&Invitation, RegionRejection> {
+        let invitation = self
+            .regions
+            .invitations
+            .get(name)
+            .filter(|known| known.grant == Grant::Rollouts);
+        let invitation =
+            invitation.ok_or_else(|| RegionRejection::UnknownInvitation(Arc::clone(name)))?;
+        match rollout.filter(|id| !invitation.rollouts.contains(id)) {
+            Some(id) => Err(RegionRejection::ForeignRollout(id)),
+            None => Ok(invitation),
+        }
+    }
+
+    pub(super) fn start_invited_rollout(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        start: &StartRollout,
+    ) -> Result<Outcome, Rejection> {
+        let mut invitation = self.controlling(name, start.replaces)?.clone();
+        invitation.rollouts.retain(|id| {
+            self.rollout_record(*id)
+                .is_some_and(|record| record.is_open())
+        });
+        if invitation.rollouts.len() >= Invitation::ROLLOUTS_MAX {
+            return Err(limit_reached(
+                "open rollouts of another cluster",
+                Invitation::ROLLOUTS_MAX,
+            ));
+        }
+        let outcome = self.start_requested_rollout(cx, start)?;
+        invitation
+            .rollouts
+            .extend(self.open_rollout(&start.group).map(|record| record.id));
+        let mut regions = Regions::clone(&self.regions);
+        regions.invitations.insert(Arc::clone(name), invitation);
+        self.put_regions(cx, regions);
+        Ok(outcome)
+    }
+
+    pub(super) fn steer_invited_rollout(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        id: RolloutId,
+        to: RolloutCommand,
+    ) -> Result<Outcome, Rejection> {
+        self.controlling(name, Some(id))?;
+        self.steer_rollout(cx, id, to)
+    }
+
+    /// Steers a rollout for a local operator. A pause or a rollback ends the control of another cluster over it.
+    pub(super) fn steer_locally(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: RolloutId,
+        to: RolloutCommand,
+    ) -> Result<Outcome, Rejection> {
+        let mut regions = Regions::clone(&self.regions);
+        let stops = matches!(to, RolloutCommand::Pause | RolloutCommand::RollBack);
+        if stops
+            && regions
+                .invitations
+                .values_mut()
+                .any(|known| known.rollouts.remove(&id))
+        {
+            // This record remains only if the other cluster had already given the same command.
+            cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
+        }
+        let outcome = self.steer_rollout(cx, id, to)?;
+        self.put_regions(cx, regions);
+        Ok(outcome)
+    }
+
+    /// Cancels the rollouts of a removed invitation that have made no offer yet. The others continue.
+    pub(super) fn cancel_invited_rollouts(
+        &mut self,
+        cx: &mut Context<'_>,
+        invitation: &Invitation,
+    ) {
+        for id in &invitation.rollouts {
+            drop(self.steer_rollout(cx, *id, RolloutCommand::Cancel));
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Invitations, regions and their rosters.
+
+use super::model::Checked;
+use super::*;
+use crate::fleet::{Restore, SCALE_LEVEL};
+use crate::outcome::{RegionRejection, Rejection};
+use crate::proposal::{ChangeRegion, ProposerKind, RegionStep};
+use crate::records::{Grant, Invitation, Region, Regions, Roster};
+
+const EXPIRES_MS: u64 = 1_000;
+
+fn roster(lineage: u128, index: u64, key: u8) -> Roster {
+    Roster {
+        lineage,
+        index,
+        keys: vec![[key; 32]],
+        addresses: Vec::new(),
+    }
+}
+
+fn invite(hash: u8) -> RegionStep {
+    RegionStep::Invite(Invitation {
+        hash: [hash; 32],
+        expires_ms: EXPIRES_MS,
+        grant: Grant::Read,
+        selector: None,
+        max_affected: None,
+        roster: None,
+        rollouts: [].into(),
+    })
+}
+
+fn accept(hash: u8, lineage: u128, key: u8) -> RegionStep {
+    RegionStep::Accept([hash; 32], roster(lineage, 10, key))
+}
+
+fn add(lineage: u128) -> RegionStep {
+    RegionStep::Add(Region {
+        grant: Grant::Read,
+        roster: roster(lineage, 10, 1),
+    })
+}
+
+/// A fleet with lineage 1 whose entries are checked against the model.
+struct Cluster {
+    log: Checked,
+    name: &'static str,
+    time_ms: u64,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut log = Checked::default();
+        log.apply(&stamped(0, None, Proposal::Initialize { lineage: 1 }));
+        Self {
+            log,
+            name: "eu",
+            time_ms: 0,
+        }
+    }
+
+    fn change(&mut self, name: &str, step: RegionStep) -> Result<(), Rejection> {
+        let change = ChangeRegion {
+            name: name.into(),
+            own_name: Some(self.name.into()),
+            step,
+        };
+        let mut proposal = Proposal::ChangeRegion(Box::new(change));
+        assert_eq!(proposal.level(), SCALE_LEVEL);
+        if proposal.proposer() == ProposerKind::Operator {
+            proposal = proposal.by_operator("".into());
+        }
+        let outcome = self
+            .log
+            .apply(&stamped(self.time_ms, None, proposal))
+            .outcome;
+        if let Outcome::Rejected(rejection) = outcome {
+            Err(rejection)
+        } else {
+            Ok(())
+        }
+    }
+
+    #[track_caller]
+    fn refuses(&mut self, name: &str, step: RegionStep, why: RegionRejection) {
+        assert_eq!(self.change(name, step), Err(why.into()));
+    }
+}
+
+#[test]
+fn an_invitation_works_once_and_only_in_time() {
+    let mut eu = Cluster::new();
+    for (name, hash) in [("us", 1), ("us", 2), ("ap", 3)] {
+        eu.change(name, invite(hash)).unwrap();
+    }
+    eu.refuses(
+        "us",
+        accept(1, 2, 1),
+        RegionRejection::UnknownInvitation("us".into()),
+    );
+    eu.refuses("us", accept(2, 1, 1), RegionRejection::OwnCluster);
+    eu.change("us", accept(2, 2, 1)).unwrap();
+    eu.change("us", accept(2, 2, 1)).unwrap();
+    eu.refuses("us", accept(2, 3, 1), RegionRejection::InvitationUsed);
+    eu.refuses("us", accept(2, 2, 9), RegionRejection::InvitationUsed);
+    eu.refuses("us", invite(4), RegionRejection::NameTaken("us".into()));
+    eu.time_ms = EXPIRES_MS;
+    eu.refuses("ap", accept(3, 3, 1), RegionRejection::InvitationExpired);
+}
+
+#[test]
+fn names_are_unique_and_fixed_while_a_connection_exists() {
+    let mut eu = Cluster::new();
+    eu.refuses("eu", invite(1), RegionRejection::SameName("eu".into()));
+    eu.change("us", add(2)).unwrap();
+    eu.refuses("us", add(3), RegionRejection::NameTaken("us".into()));
+    eu.refuses("ap", add(2), RegionRejection::NameTaken("us".into()));
+    eu.name = "other";
+    eu.refuses(
+        "ap",
+        add(3),
+        RegionRejection::OtherName {
+            name: "eu".into(),
+            wanted: "other".into(),
+        },
+    );
+    eu.name = "eu";
+    eu.change("us", RegionStep::Remove).unwrap();
+    assert_eq!(**eu.log.fleet.regions(), Regions::default());
+    for n in 0..=Regions::MAX {
+        assert_eq!(
+            eu.change(&n.to_string(), invite(1)).is_ok(),
+            n < Regions::MAX
+        );
+    }
+}
+
+#[test]
+fn only_a_later_roster_of_the_same_cluster_replaces_the_keys() {
+    let mut eu = Cluster::new();
+    eu.change("us", add(2)).unwrap();
+    for (reported, key) in [
+        (roster(2, 9, 2), 1),
+        (roster(3, 11, 2), 1),
+        (roster(2, 11, 2), 2),
+    ] {
+        eu.change("us", RegionStep::UpdateRegion(reported)).unwrap();
+        assert_eq!(eu.log.fleet.regions().added["us"].roster.keys, [[key; 32]]);
+    }
+    let empty = Roster {
+        keys: Vec::new(),
+        ..roster(2, 12, 0)
+    };
+    eu.change("us", RegionStep::UpdateRegion(empty))
+        .unwrap_err();
+}
+
+#[test]
+fn a_restore_ends_invitations() {
+    let mut eu = Cluster::new();
+    eu.change("us", invite(1)).unwrap();
+    eu.change("us", add(2)).unwrap();
+    let mut fleet = eu.log.fleet;
+    fleet.restore(&Restore {
+        lineage: 9,
+        index: 3,
+        wall_ms: 0,
+        made_ms: 0,
+        node: NODE,
+        source: "".into(),
+    });
+    assert_eq!(
+        (
+            fleet.regions().added.len(),
+            fleet.regions().invitations.len()
+        ),
+        (1, 0)
+    );
+}

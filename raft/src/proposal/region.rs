@@ -1,0 +1,68 @@
+//! Changes to the connections with other clusters. Variants are only appended.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{RolloutCommand, StartRollout};
+use crate::ids::RolloutId;
+use crate::records::{Invitation, Region, Roster};
+
+/// See [`super::Proposal::ChangeRegion`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeRegion {
+    /// The name of the other cluster.
+    pub name: Arc<str>,
+    /// The name that this cluster must have. A cluster without a name takes it.
+    pub own_name: Option<Arc<str>>,
+    /// The change.
+    pub step: RegionStep,
+}
+
+/// A change to the connection with one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegionStep {
+    /// Creates an invitation, or replaces one that has not been accepted.
+    Invite(Invitation),
+    /// Accepts the invitation with this hash. Repeating it with the same keys has no further effect.
+    Accept([u8; 32], Roster),
+    /// Removes an invitation, and cancels its rollouts that have made no offer.
+    Revoke,
+    /// Adds a region whose invitation this cluster has accepted.
+    Add(Region),
+    /// Removes a region.
+    Remove,
+    /// Records the roster that a region has reported, unless a later one is known.
+    UpdateRegion(Roster),
+    /// Records the roster that an invited cluster has reported, unless a later one is known.
+    UpdateInvited(Roster),
+    /// Records that an operator sends this version of a configuration, with its secrets, to a region.
+    SendVersion(Arc<str>, u32),
+    /// Starts a rollout for an invited cluster.
+    StartRollout(Box<StartRollout>),
+    /// Steers a rollout that an invited cluster controls.
+    SteerRollout(RolloutId, RolloutCommand),
+}
+
+impl RegionStep {
+    /// Returns the roster that the step contains.
+    pub fn roster(&self) -> Option<&Roster> {
+        match self {
+            Self::Invite(invitation) => invitation.roster.as_ref(),
+            Self::Add(region) => Some(&region.roster),
+            Self::Accept(_, roster) | Self::UpdateRegion(roster) | Self::UpdateInvited(roster) => {
+                Some(roster)
+            }
+            Self::Revoke
+            | Self::Remove
+            | Self::SendVersion(..)
+            | Self::StartRollout(_)
+            | Self::SteerRollout(..) => None,
+        }
+    }
+
+    /// Returns `true` if nodes propose the step on their own.
+    pub(super) fn is_update(&self) -> bool {
+        matches!(self, Self::UpdateRegion(_) | Self::UpdateInvited(_))
+    }
+}

@@ -1,0 +1,127 @@
+//! Regions: the other clusters that this one may call, and those that may call it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::RolloutId;
+
+/// The connections to other clusters. The row does not exist while it is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Regions {
+    /// The name of this cluster. It is fixed until the last region and invitation is removed.
+    pub name: Option<Arc<str>>,
+    /// The clusters that have invited this one, by name.
+    pub added: BTreeMap<Arc<str>, Region>,
+    /// The clusters that this one has invited, by name.
+    pub invitations: BTreeMap<Arc<str>, Invitation>,
+}
+
+impl Regions {
+    /// The maximum number of regions, and of invitations.
+    pub const MAX: usize = 16;
+    /// The maximum length of the name of a cluster.
+    pub const NAME_BYTES_MAX: usize = 63;
+}
+
+/// The keys and addresses of the nodes of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roster {
+    /// The lineage of the cluster.
+    pub lineage: u128,
+    /// The index of that cluster's log at which the roster was read.
+    pub index: u64,
+    /// SHA-256 of the public key of each node.
+    pub keys: Vec<[u8; 32]>,
+    /// Peer addresses as `host:port`. A standalone node that has invited no cluster has none.
+    pub addresses: Vec<Arc<str>>,
+}
+
+impl Roster {
+    /// The maximum number of keys.
+    pub const KEYS_MAX: usize = 64;
+    /// The maximum number of addresses.
+    pub const ADDRESSES_MAX: usize = 5;
+
+    /// Returns `true` if the roster has a key, stays within the limits, and its addresses are printable.
+    pub fn is_valid(&self) -> bool {
+        let is_address =
+            |text: &Arc<str>| text.len() <= 255 && text.bytes().all(|byte| byte.is_ascii_graphic());
+        (1..=Self::KEYS_MAX).contains(&self.keys.len())
+            && self.addresses.len() <= Self::ADDRESSES_MAX
+            && self.addresses.iter().all(is_address)
+    }
+
+    /// Returns `true` if this is a later, different roster of the same cluster.
+    ///
+    /// The index keeps a node that is behind from undoing a change.
+    pub fn supersedes(&self, known: &Self) -> bool {
+        self.lineage == known.lineage
+            && self.index > known.index
+            && (self.keys != known.keys || self.addresses != known.addresses)
+    }
+}
+
+/// The permission that an invitation gives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Grant {
+    /// Reading agents, groups and rollouts, with secrets redacted.
+    #[default]
+    Read,
+    /// Reading, and starting and steering rollouts.
+    Rollouts,
+}
+
+impl Grant {
+    /// Returns the name in the API and in audit records.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Rollouts => "rollouts",
+        }
+    }
+}
+
+/// A cluster that this one may call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Region {
+    /// The permission that it has given to this cluster.
+    pub grant: Grant,
+    /// Its nodes.
+    pub roster: Roster,
+}
+
+/// The permission of another cluster to call this one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    /// The hash of the public key that is derived from the token.
+    pub hash: [u8; 32],
+    /// The deadline time until which the token can be accepted.
+    pub expires_ms: u64,
+    /// The permission.
+    pub grant: Grant,
+    /// The text of a selector that every agent of a rollout must match.
+    pub selector: Option<Arc<str>>,
+    /// The maximum number of agents that one rollout may change.
+    pub max_affected: Option<u32>,
+    /// The nodes of the invited cluster, once it has accepted.
+    pub roster: Option<Roster>,
+    /// The rollouts that the cluster has started and may steer.
+    pub rollouts: BTreeSet<RolloutId>,
+}
+
+impl Invitation {
+    /// The maximum length of the selector.
+    pub const SELECTOR_BYTES_MAX: usize = 1024;
+    /// The maximum number of open rollouts of one cluster.
+    pub const ROLLOUTS_MAX: usize = 32;
+
+    /// Returns `true` if the key belongs to a node of the invited cluster.
+    pub fn has_node(&self, key: &[u8; 32]) -> bool {
+        self.roster
+            .as_ref()
+            .is_some_and(|roster| roster.keys.contains(key))
+    }
+}

@@ -1,0 +1,190 @@
+//! `/regions`: adds, lists and removes the clusters that this one may call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::fleet::SCALE_LEVEL;
+use ampora_raft::proposal::RegionStep;
+use ampora_raft::records::{Grant, Region, Roster};
+use axum::Json;
+use axum::extract::State;
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::ToSchema;
+
+use super::export::on_behalf;
+use super::remote::{self, READ_TIMEOUT, RegionBody};
+use super::{change, check_name, contact, expect_done};
+use crate::api::Api;
+use crate::api::cluster::NoQuery;
+use crate::api::extract::{PathParams, QueryParams, WriteRequest};
+use crate::api::groups::dry_run::apply_to_copy;
+use crate::api::problem::{Code, Problem};
+use crate::cluster::token::DecodedJoinToken;
+use crate::config::check_cluster_name;
+use crate::regions::wire::{
+    self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX,
+};
+use crate::regions::{CallError, Link};
+
+/// The time limit for accepting an invitation, which includes a write in the other cluster.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A request to accept an invitation.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewRegion {
+    /// The name of the inviting cluster. If that has none yet, it takes this one.
+    name: Arc<str>,
+    /// The token of the invitation.
+    #[schema(max_length = 4096)]
+    token: String,
+}
+
+/// All regions, by name.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RegionList {
+    /// The name of this cluster, if it has one.
+    cluster: Option<Arc<str>>,
+    items: Vec<RegionBody>,
+    applied_index: u64,
+}
+
+/// `GET /regions`.
+pub(super) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<RegionList> {
+    let view = api.backend.view();
+    Json(RegionList {
+        cluster: api.cluster_name(&view.fleet),
+        items: api.remotes().iter().map(|remote| remote.body()).collect(),
+        applied_index: view.applied_index,
+    })
+}
+
+/// `POST /regions`.
+pub(super) async fn add(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<(StatusCode, Json<RegionBody>), Problem> {
+    let NewRegion { name, token } = write.json()?;
+    check_name(&name)?;
+    let token = DecodedJoinToken::decode_invitation(&token)
+        .map_err(|why| Problem::at(Code::ValidationFailed, "/token", why))?;
+    let key = token
+        .key()
+        .map_err(|error| Problem::new(Code::Internal, error))?;
+    let roster = Roster {
+        lineage: token.cluster,
+        index: 0,
+        keys: token.keys,
+        addresses: token.addresses,
+    };
+    // Everything that this cluster could refuse is checked before the token is spent.
+    api.backend.read_barrier().await?;
+    let view = api.backend.view();
+    if write.earlier_outcome(&view.fleet)?.is_none() {
+        if view.fleet.meta().feature_level < SCALE_LEVEL {
+            return Err(Problem::new(
+                Code::LevelRefused,
+                format_args!(
+                    "regions need feature level {SCALE_LEVEL}: finish the upgrade of this cluster"
+                ),
+            ));
+        }
+        let own_name = api.cluster_name(&view.fleet);
+        let adding = |own_name, grant, roster| {
+            change(&name, own_name, RegionStep::Add(Region { grant, roster }))
+        };
+        apply_to_copy(
+            &api,
+            &view,
+            write.step_origin(),
+            &adding(own_name.clone(), Grant::Read, roster.clone()),
+        )?;
+        let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
+        let (contact, roster) = accept(&api, &write, &link, own_name)
+            .await
+            .map_err(|error| not_accepted(&name, &error))?;
+        expect_done(
+            write
+                .propose(
+                    &api,
+                    adding(Some(Arc::clone(&contact.invited)), contact.grant, roster),
+                )
+                .await?,
+        )?;
+        api.remote(&name)?
+            .observe(api.backend.now().wall_ms, Ok(contact));
+    }
+    Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
+}
+
+async fn accept(
+    api: &Api,
+    write: &WriteRequest,
+    link: &Link,
+    invited: Option<Arc<str>>,
+) -> Result<(Contact, Roster), CallError> {
+    let form = Acceptance {
+        region: Arc::clone(&link.name),
+        invited,
+        roster: contact::own_roster(api).into(),
+    };
+    let request = remote::request("", Method::POST, ACCEPT_PATH, json!(form).to_string())?;
+    let answer = link
+        .call(on_behalf(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX)
+        .await?;
+    let contact: Contact = wire::parse(answer.body())?;
+    check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
+    if form
+        .invited
+        .is_some_and(|own_name| own_name != contact.invited)
+    {
+        return Err(CallError::invalid("it gives this cluster another name"));
+    }
+    let roster = contact.roster_of(link.roster().lineage)?;
+    Ok((contact, roster))
+}
+
+fn not_accepted(region: &str, error: &CallError) -> Problem {
+    if *error == CallError::KeyRefused {
+        return Problem::new(
+            Code::InvitationRefused,
+            format_args!("{region} does not know this invitation: it was removed or replaced"),
+        );
+    }
+    remote::refusal(region, error)
+        .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
+}
+
+/// `DELETE /regions/{name}`. A region that can be reached also removes its invitation.
+pub(super) async fn remove(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let remote = api.remote(&name);
+    expect_done(
+        write
+            .propose(&api, change(&name, None, RegionStep::Remove))
+            .await?,
+    )?;
+    // A replayed request must not affect a region that was added again.
+    if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
+        let leaving = async {
+            remote.check_reachable()?;
+            let request = remote.request(Method::DELETE, CONTACT_PATH, String::new())?;
+            remote
+                .link
+                .call(on_behalf(request, &write), READ_TIMEOUT, MESSAGE_BYTES_MAX)
+                .await
+        };
+        if let Err(error) = leaving.await {
+            tracing::warn!(
+                region = name,
+                "a removed region may still have an invitation for this cluster: {error}"
+            );
+        }
+    }
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,103 @@
+//! Contacts: each node calls each region regularly, to exchange keys and addresses and to notice outages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::proposal::RegionStep;
+use ampora_raft::records::Roster;
+use futures_util::future::BoxFuture;
+use http::Method;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::change;
+use super::remote::Remote;
+use crate::api::Api;
+use crate::cluster::origin;
+use crate::regions::CallError;
+use crate::regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireRoster};
+
+/// The pause between two contacts.
+const PERIOD: Duration = Duration::from_secs(3);
+/// The time limit of one attempt, which may include a handshake.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a contact waits for the log. The next contact proposes the roster again.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the keys and addresses of this cluster. Voters come first, because the lists are limited.
+pub(super) fn own_roster(api: &Api) -> Roster {
+    let (view, status) = (api.backend.view(), api.backend.status());
+    let mut peers: Vec<_> = view.fleet.peers().collect();
+    peers.sort_by_key(|peer| !status.voters.contains(&peer.id));
+    let mut keys: Vec<_> = peers
+        .iter()
+        .take(Roster::KEYS_MAX)
+        .map(|peer| peer.key)
+        .collect();
+    if keys.is_empty() {
+        // A standalone node has no peer record until its listener opens.
+        keys.extend(api.regions.started.get().map(|(key, _)| key.key_hash()));
+    }
+    let addresses = peers.iter().take(Roster::ADDRESSES_MAX);
+    Roster {
+        lineage: view.fleet.meta().lineage,
+        index: view.applied_index,
+        keys,
+        addresses: addresses.map(|peer| Arc::clone(&peer.address)).collect(),
+    }
+}
+
+/// Contacts a region until the future is dropped.
+pub(super) fn keep_contact(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let began_ms = api.backend.now().wall_ms;
+            let mut result = attempt(&api, &remote).await;
+            // The loss of one node is no outage of its region.
+            if result.is_err() && remote.link.disconnect() {
+                result = attempt(&api, &remote).await;
+            }
+            remote.observe(began_ms, result);
+            let (name, roster) = (&remote.link.name, remote.link.roster());
+            let regions = Arc::clone(api.backend.view().fleet.regions());
+            if regions
+                .added
+                .get(name)
+                .is_some_and(|known| roster.supersedes(&known.roster))
+            {
+                record(&api, name, RegionStep::UpdateRegion(roster)).await;
+            }
+            sleep(PERIOD).await;
+        }
+    })
+}
+
+async fn attempt(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
+    let own = json!(WireRoster::from(own_roster(api))).to_string();
+    let request = remote.request(Method::POST, CONTACT_PATH, own)?;
+    let answer = remote
+        .link
+        .call(request, ATTEMPT_TIMEOUT, MESSAGE_BYTES_MAX)
+        .await?;
+    let contact: Contact = wire::parse(answer.body())?;
+    remote
+        .link
+        .learn(&contact.roster_of(remote.link.roster().lineage)?);
+    if !contact.summary.cluster.quorum {
+        // Another node may be on the side of the majority.
+        remote.link.disconnect();
+    }
+    Ok(contact)
+}
+
+/// Writes the roster of another cluster to the log.
+pub(super) async fn record(api: &Api, region: &str, step: RegionStep) {
+    let origin = origin::of_node(api.backend.status().node);
+    let proposing = api.backend.propose(origin, change(region, None, step));
+    if let Ok(Ok(_)) = timeout(RECORD_TIMEOUT, proposing).await {
+        tracing::info!(
+            region,
+            "the keys or addresses of another cluster have changed"
+        );
+    }
+}

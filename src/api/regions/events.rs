@@ -1,0 +1,275 @@
+//! `region.changed`, and event streams that span regions.
+//!
+//! A merged stream always contains the stream of this cluster, which checks the caller and sends keep-alives. The
+//! stream of each region is read only as fast as the client reads, and resumes by its own ids after an interruption.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::future::{join_all, ready};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use http::Method;
+use serde_json::json;
+use serde_json::value::to_raw_value;
+use tokio::time::{sleep, timeout};
+
+use super::remote::{READ_TIMEOUT, Remote};
+use super::target::{LocalCall, RequestTarget, Scope};
+use crate::api::Api;
+use crate::api::problem::{Code, Problem};
+use crate::api::request_layer::RequestPermit;
+use crate::live::events::{LiveKind, encode};
+use crate::regions::cursor::Cursor;
+use crate::regions::frames::{EventData, Frame, FrameParser, is_shared};
+use crate::regions::{CallError, RegionEvents};
+use crate::view::timestamp::rfc3339;
+
+/// A region sends a keep-alive every 15 s. Its stream is opened again after this much silence.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
+/// The pause before the stream of a region is opened again.
+const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+/// The additional pause after a region has refused a stream.
+const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+
+/// The states of regions that the client of a stream knows.
+pub(in crate::api) struct RegionWatch(BTreeMap<Arc<str>, bool>);
+
+impl RegionWatch {
+    /// A new client learns of unreachable regions. One that resumes learns of all, because these events have no id.
+    pub(in crate::api) fn new(api: &Api, resumes: bool) -> Self {
+        let known = api
+            .remotes()
+            .into_iter()
+            .filter(|remote| !resumes && remote.is_reachable() == Some(true));
+        Self(
+            known
+                .map(|remote| (Arc::clone(&remote.link.name), true))
+                .collect(),
+        )
+    }
+
+    /// Returns the events for the changes since the last call, if there are any.
+    pub(in crate::api) fn changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
+        let (mut known, mut objects) = (std::mem::take(&mut self.0), Vec::new());
+        for remote in api.remotes() {
+            let before = known.remove(&remote.link.name);
+            if let Some(is_reachable) = remote.is_reachable() {
+                objects.extend((before != Some(is_reachable)).then(|| json!(remote.body())));
+                self.0.insert(Arc::clone(&remote.link.name), is_reachable);
+            }
+        }
+        objects.extend(
+            known
+                .keys()
+                .map(|name| json!({"name": name, "removed": true})),
+        );
+        let events = objects
+            .iter()
+            .map(|object| format!("{}\n", encode(LiveKind::RegionChanged, wall_ms, object)));
+        (!objects.is_empty()).then(|| events.collect())
+    }
+}
+
+/// The stream of one region, across interruptions.
+struct Follower {
+    api: Api,
+    remote: Arc<Remote>,
+    target: RequestTarget,
+    /// The last id of the region.
+    after: Option<String>,
+    /// Whether events may have been lost because there was no id to resume from.
+    has_gap: bool,
+    open: Option<(RegionEvents, FrameParser)>,
+}
+
+impl Follower {
+    async fn connect(&mut self) -> Result<(), CallError> {
+        self.remote.check_reachable()?;
+        let target = self.target.with("after", self.after.as_deref()).to_string();
+        let request = self.remote.request(Method::GET, &target, String::new())?;
+        let body = self.remote.link.open(request, READ_TIMEOUT).await?;
+        self.open = Some((body, FrameParser::default()));
+        Ok(())
+    }
+
+    async fn read(&mut self) -> Option<Vec<Frame>> {
+        let (body, parser) = self.open.as_mut()?;
+        let chunk = timeout(SILENCE_TIMEOUT, body.chunk()).await.ok()??;
+        let parsed = parser.push(&chunk);
+        if let Err(error) = &parsed {
+            tracing::debug!(region = %self.remote.link.name, "an event stream was closed: {error}");
+            // Resuming would return the same event.
+            self.after = None;
+        }
+        parsed.ok()
+    }
+
+    /// Waits for the next frames, however long the region is away.
+    async fn next(&mut self) -> Vec<Frame> {
+        loop {
+            let Some(mut frames) = self.read().await else {
+                (self.open, self.has_gap) = (None, self.after.is_none());
+                sleep(REOPEN_PAUSE).await;
+                // `region.changed` reports an outage. After a refusal, the client has to poll.
+                if let Err(CallError::Refused { .. } | CallError::Busy) = self.connect().await {
+                    sleep(REFUSED_PAUSE).await;
+                    return vec![self.resync()];
+                }
+                continue;
+            };
+            frames.retain_mut(|frame| {
+                frame.data.take_if(|data| !is_shared(&data.kind));
+                frame.data.is_some() || frame.id.is_some()
+            });
+            self.after = frames
+                .iter()
+                .rev()
+                .find_map(|frame| frame.id.clone())
+                .or(self.after.take());
+            if std::mem::take(&mut self.has_gap) {
+                frames.insert(0, self.resync());
+            }
+            // Agent connections share this runtime.
+            tokio::task::yield_now().await;
+            if !frames.is_empty() {
+                return frames;
+            }
+        }
+    }
+
+    fn resync(&self) -> Frame {
+        let data = EventData {
+            at: rfc3339(self.api.backend.now().wall_ms),
+            kind: LiveKind::Resync.as_str().to_owned(),
+            object: to_raw_value(&json!({"reason": "expired"})).unwrap_or_default(),
+        };
+        Frame {
+            data: Some(data),
+            id: None,
+        }
+    }
+}
+
+/// The frames of a cluster, with its name. `None` ends the merged stream.
+type Source = BoxStream<'static, Option<(Arc<str>, Vec<Frame>)>>;
+
+/// `GET /events` with `region`.
+pub(super) async fn merged(
+    api: &Api,
+    scope: Scope,
+    mut local: LocalCall,
+) -> Result<Response, Problem> {
+    let header = local.request.headers_mut().remove("last-event-id");
+    let header = header.as_ref().map(|id| id.to_str().unwrap_or("?"));
+    let after = header
+        .into_iter()
+        .chain(scope.target.get("after"))
+        .find(|id| !id.is_empty());
+    let mut cursor = after.and_then(Cursor::parse).unwrap_or_default();
+    let permit = local.request.extensions().get::<RequestPermit>().cloned();
+    let own = local
+        .run(api, &own_target(&scope, after.map(|_| &cursor)))
+        .await?;
+    permit.inspect(RequestPermit::release);
+    let mut followers = Vec::new();
+    for remote in &scope.remotes {
+        let position = cursor.get(&remote.link.name).map(str::to_owned);
+        followers.push(Follower {
+            api: api.clone(),
+            remote: Arc::clone(remote),
+            target: scope.target.with("dispatch", None),
+            has_gap: after.is_some() && position.is_none(),
+            after: position,
+            open: None,
+        });
+    }
+    // The client reads its lists after the response has begun, so the regions must be subscribed before.
+    let opening: Vec<_> = followers.iter_mut().map(Follower::connect).collect();
+    for (opened, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
+        match opened {
+            Err(CallError::Busy) => {
+                return Err(Problem::new(
+                    Code::Overloaded,
+                    format_args!(
+                        "this node has too many event streams from {}",
+                        remote.link.name
+                    ),
+                ));
+            }
+            Err(error @ CallError::Refused { .. }) if !scope.is_all() => {
+                return Err(remote.problem(api, &error));
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+    let (head, body) = own.into_parts();
+    let mut sources = vec![own_source(api.clone(), scope, body)];
+    for follower in followers {
+        let frames = stream::unfold(follower, |mut follower| async move {
+            let frames = follower.next().await;
+            Some((
+                Some((Arc::clone(&follower.remote.link.name), frames)),
+                follower,
+            ))
+        });
+        sources.push(frames.boxed());
+    }
+    let chunks = stream::select_all(sources).scan((), move |(), next| {
+        ready(next.map(|(region, frames)| {
+            let mut text = String::new();
+            for frame in frames {
+                frame.write(&region, &mut cursor, &mut text);
+            }
+            Ok::<_, Infallible>(text)
+        }))
+    });
+    Ok(Response::from_parts(head, Body::from_stream(chunks)))
+}
+
+/// Returns the request for this cluster's part of a merged stream, which always includes `region.changed`.
+fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
+    let changed = LiveKind::RegionChanged.as_str();
+    let target = match (scope.named(), scope.target.get("kinds")) {
+        (Some(_), _) => scope
+            .target
+            .with("kinds", Some(changed))
+            .with("dispatch", None),
+        (None, None | Some("")) => scope.target.clone(),
+        (None, Some(kinds)) => scope
+            .target
+            .with("kinds", Some(&format!("{kinds},{changed}"))),
+    };
+    // An id that cannot be parsed causes a resync.
+    target.with(
+        "after",
+        resumed.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")),
+    )
+}
+
+/// Reads the stream of this cluster. It ends when the regions of the scope change, so that the client reconnects.
+fn own_source(api: Api, scope: Scope, body: Body) -> Source {
+    let mut parser = FrameParser::default();
+    let frames = body.into_data_stream().flat_map(move |chunk| {
+        let mut frames = chunk.ok().and_then(|chunk| parser.push(&chunk).ok());
+        if scope.named().is_some() {
+            // The client has read no list of this cluster.
+            for frame in frames.iter_mut().flatten() {
+                frame
+                    .data
+                    .take_if(|data| data.kind == LiveKind::Resync.as_str());
+            }
+        }
+        let is_outdated = scope.is_all() && api.remotes().len() != scope.remotes.len()
+            || scope
+                .remotes
+                .iter()
+                .any(|remote| remote.ended.is_cancelled());
+        let frames = frames.map(|frames| (Arc::clone(&scope.own_name), frames));
+        stream::iter(std::iter::once(frames).chain(is_outdated.then_some(None)))
+    });
+    frames.chain(stream::iter([None])).boxed()
+}

@@ -1,0 +1,167 @@
+//! Starts and steers rollouts in another region. That region checks and runs them; see `rollouts::import`.
+
+use std::time::Duration;
+
+use ampora_proto::config::encode_files;
+use ampora_raft::proposal::RegionStep;
+use ampora_raft::records::Grant;
+use axum::Json;
+use axum::extract::{FromRequest, Request};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderValue, Method, StatusCode, header};
+use serde_json::{Map, Value, json};
+use url::form_urlencoded::byte_serialize;
+
+use super::read::OBJECT_BYTES_MAX;
+use super::remote::Remote;
+use super::target::RequestTarget;
+use super::{change, expect_done, grant};
+use crate::api::configurations::{find, find_version, read_files};
+use crate::api::extract::{TOKEN_SEPARATOR, WriteRequest};
+use crate::api::groups::NewAssignment;
+use crate::api::groups::dry_run::ChangeQuery;
+use crate::api::problem::{Code, Problem};
+use crate::api::{Api, idempotency};
+use crate::regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
+
+/// The time limit of a change, which may carry a version.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Adds the operator, the request id and the idempotency key of `write` to a request.
+pub(super) fn on_behalf(
+    mut request: http::Request<Bytes>,
+    write: &WriteRequest,
+) -> http::Request<Bytes> {
+    let origin = &write.origin;
+    let operator: String = byte_serialize(origin.actor.as_bytes()).collect();
+    let headers = [
+        (OPERATOR_HEADER, Some(&*operator)),
+        (
+            "x-request-id",
+            origin.request_id.split(TOKEN_SEPARATOR).next(),
+        ),
+        (
+            idempotency::HEADER,
+            origin.idempotency.as_ref().map(|given| &*given.key),
+        ),
+    ];
+    for (name, value) in headers {
+        if let Some(value) = value.and_then(|value| HeaderValue::from_str(value).ok()) {
+            request.headers_mut().insert(name, value);
+        }
+    }
+    request
+}
+
+async fn post(
+    api: &Api,
+    remote: &Remote,
+    write: &WriteRequest,
+    target: &str,
+    json: String,
+) -> Result<Map<String, Value>, Problem> {
+    let region = &remote.link.name;
+    if remote.grant == Grant::Read {
+        return Err(grant::read_only(&api.own_region()));
+    }
+    let posting = async {
+        let request = on_behalf(remote.request(Method::POST, target, json)?, write);
+        wire::parse::<Map<_, _>>(
+            remote
+                .link
+                .call(request, WRITE_TIMEOUT, OBJECT_BYTES_MAX)
+                .await?
+                .body(),
+        )
+    };
+    match posting.await {
+        Ok(mut object) => {
+            object.insert("region".to_owned(), json!(region));
+            Ok(object)
+        }
+        Err(error) if error.is_in_doubt() => Err(Problem::new(
+            Code::OutcomeUnknown,
+            format_args!("{region}: {error}"),
+        )),
+        Err(error) => Err(remote.problem(api, &error)),
+    }
+}
+
+/// Sends a command for a rollout. It may be urgent, so it is tried even if the last contact has failed.
+pub(super) async fn steer(
+    api: &Api,
+    remote: &Remote,
+    target: &RequestTarget,
+    request: Request,
+) -> Result<Response, Problem> {
+    let write = WriteRequest::from_request(request, api).await?;
+    Ok(Json(post(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
+}
+
+/// Starts or previews the rollout of a version of this cluster in a region. The files travel only if it lacks them.
+pub(in crate::api) async fn start_rollout(
+    api: &Api,
+    region: &str,
+    wanted: &NewAssignment,
+    query: ChangeQuery,
+    write: &WriteRequest,
+) -> Result<Response, Problem> {
+    let remote = api.remote(region)?;
+    remote
+        .check_reachable()
+        .map_err(|error| remote.missing(api, &error))?;
+    let (configuration, _) = find(api, &wanted.name)?;
+    let number = wanted.version.unwrap_or(configuration.newest);
+    let version = find_version(
+        &configuration,
+        &number.to_string(),
+        "/configuration/version",
+    )?;
+    let mut rollout: Value = write.json()?;
+    rollout["configuration"] = json!({"name": wanted.name, "version": number});
+    rollout["max_affected"] = json!(query.max());
+    let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
+    let send = |files| {
+        let body = json!(ExportedRollout {
+            rollout: &rollout,
+            hash: version.hash.to_string(),
+            files
+        });
+        post(api, &remote, write, &target, body.to_string())
+    };
+    let answer = match send(None).await {
+        Err(problem) if problem.code() == Code::VersionNotFound => {
+            let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
+            let sending = change(
+                region,
+                None,
+                RegionStep::SendVersion(configuration.name.clone(), number),
+            );
+            let audited = sending.by_operator(write.client.0.to_string().into());
+            expect_done(api.backend.propose(write.step_origin(), audited).await?)?;
+            let preview = send(Some(files)).await?;
+            if query.is_dry_run() {
+                preview
+            } else {
+                send(None).await?
+            }
+        }
+        answer => answer?,
+    };
+    let id = answer
+        .get("id")
+        .and_then(|id| id.as_str()?.parse::<u64>().ok());
+    Ok(match id {
+        Some(id) => {
+            let location = [(
+                header::LOCATION,
+                format!("/api/v1/rollouts/{id}?region={region}"),
+            )];
+            (StatusCode::CREATED, location, Json(answer)).into_response()
+        }
+        None => Json(answer).into_response(),
+    })
+}

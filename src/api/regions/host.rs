@@ -1,0 +1,343 @@
+//! Serves the clusters that this one has invited, on the peer listener.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::proposal::{Origin, Proposal, RegionStep};
+use ampora_raft::records::{Grant, Role, Roster};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::routing::post;
+use axum::{Extension, Json, Router, middleware};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+use tower::ServiceExt;
+
+use super::grant::{self, Invited, RegionKey, Sharing};
+use super::{change, check_name, contact, expect_done};
+use crate::api::auth::Access;
+use crate::api::extract::{self, ClientAddr, RequestId};
+use crate::api::groups::dry_run::apply_to_copy;
+use crate::api::problem::{Code, Problem};
+use crate::api::router::{self, Route};
+use crate::api::summary::FleetSummary;
+use crate::api::{Api, request_layer, rollouts};
+use crate::cluster::Peering;
+use crate::cluster::peer::{KeyHash, RegionHandler, RegionStream};
+use crate::net::{self, HttpLimits, HttpVersion};
+use crate::regions::wire::{
+    ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, ROLLOUT_PATH, WireRoster,
+};
+use crate::tasks::Tasks;
+
+/// How often a node looks for new regions, and for connections whose key is no longer trusted.
+const CHECK_PERIOD: Duration = Duration::from_millis(500);
+/// The time limit for the body of an acceptance or a contact.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The minimum time between two rosters that an invited cluster makes this node write to the log.
+const RECORD_PAUSE: Duration = Duration::from_secs(2);
+/// The maximum number of event streams of one invited cluster.
+const STREAMS_MAX: usize = 128;
+
+const LIMITS: HttpLimits = HttpLimits {
+    head_timeout: MESSAGE_TIMEOUT,
+    head_bytes: 32 * 1024,
+    idle_timeout: Duration::from_secs(30),
+    write_timeout: Duration::from_secs(10),
+    listener: "peer",
+};
+
+#[derive(Clone)]
+struct RegionServer {
+    api: Api,
+    /// The router of each invitation, by its hash, and one for unknown callers.
+    routers: Arc<Mutex<BTreeMap<Option<KeyHash>, Router>>>,
+    tasks: Tasks,
+    /// The runtime of the API. The peer listener runs on that of Raft, which requests must not delay.
+    runtime: Handle,
+}
+
+impl Api {
+    /// Serves invited clusters and keeps contact with regions, until `tasks` is stopped.
+    pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
+        drop(
+            self.regions
+                .started
+                .set((Arc::clone(&peering.key), tasks.clone())),
+        );
+        let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
+            api: Api {
+                scan_turn: Some(Arc::new(Semaphore::new(1))),
+                ..self.clone()
+            },
+            routers: Arc::default(),
+            // A drain does not wait for other clusters.
+            tasks: tasks.group(),
+            runtime: Handle::current(),
+        });
+        peering.set_region_handler(&server);
+        let (api, stop) = (self.clone(), tasks.stopping());
+        tasks.spawn(async move {
+            let _server = server;
+            while stop
+                .run_until_cancelled(sleep(CHECK_PERIOD))
+                .await
+                .is_some()
+            {
+                api.remotes();
+            }
+        });
+    }
+}
+
+/// Held while the roster of an invited cluster is written to the log.
+#[derive(Clone, Default)]
+struct RosterTurn(Arc<tokio::sync::Mutex<()>>);
+
+impl RegionServer {
+    fn router_for(&self, request: &Request) -> Router {
+        let invited = Invited::of(&self.api, request.headers(), request.extensions().get());
+        let view = self.api.backend.view();
+        let invitations = &view.fleet.regions().invitations;
+        let mut routers = self.routers.lock();
+        routers.retain(|hash, _| {
+            hash.is_none_or(|hash| invitations.values().any(|known| known.hash == hash))
+        });
+        let entry = routers.entry(invited.ok().map(|invited| invited.invitation.hash));
+        entry.or_insert_with(|| router(&self.api)).clone()
+    }
+}
+
+/// Builds a router with limits of its own, so that one cluster cannot lock out local operators or other clusters.
+fn router(shared: &Api) -> Router {
+    let api = &Api {
+        calls: Arc::new(Semaphore::new(shared.settings.limits.concurrent_calls)),
+        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        body_limiter: Arc::default(),
+        ..shared.clone()
+    };
+    let mut routes = router::routes();
+    routes.retain(|route| Sharing::of(&route.method, route.path).is_some());
+    routes.push(Route::new(
+        Method::POST,
+        ROLLOUT_PATH,
+        Access::Needs(Role::Operator),
+        post(rollouts::import),
+    ));
+    router::guarded(api, routes)
+        .route(ACCEPT_PATH, post(accept))
+        .route(CONTACT_PATH, post(exchange).delete(leave))
+        .fallback(grant::deny)
+        .method_not_allowed_fallback(grant::deny)
+        .layer(Extension(RosterTurn::default()))
+        .layer(middleware::from_fn_with_state(
+            api.clone(),
+            request_layer::handle,
+        ))
+        .with_state(api.clone())
+}
+
+impl RegionHandler for RegionServer {
+    fn trusts(&self, key: &KeyHash) -> bool {
+        // Used and expired tokens are included, so that their holders learn the reason.
+        let view = self.api.backend.view();
+        view.fleet
+            .regions()
+            .invitations
+            .values()
+            .any(|known| known.hash == *key || known.has_node(key))
+    }
+
+    fn serve(
+        &self,
+        stream: RegionStream,
+        key: KeyHash,
+        peer: SocketAddr,
+    ) -> BoxFuture<'static, ()> {
+        let (server, routing) = (self.clone(), self.clone());
+        let handler = move |request: http::Request<Incoming>| {
+            let mut request = request.map(Body::new);
+            request.extensions_mut().insert(RegionKey(key));
+            request
+                .extensions_mut()
+                .insert(ClientAddr(peer.ip().to_canonical()));
+            routing
+                .router_for(&request)
+                .oneshot(request)
+                .map(|Ok(response)| response)
+        };
+        let _runtime = self.runtime.enter();
+        let task = self.tasks.spawn(async move {
+            let distrusted = async {
+                while server.trusts(&key) {
+                    sleep(CHECK_PERIOD).await;
+                }
+            };
+            tokio::select! {
+                _ = net::serve_http(stream, HttpVersion::Http2, handler, LIMITS, &server.tasks) => {}
+                () = distrusted => {}
+            }
+        });
+        AbortOnDropHandle::new(task).map(drop).boxed()
+    }
+}
+
+/// Accepts the invitation whose token the caller holds.
+async fn accept(
+    State(api): State<Api>,
+    Extension(RegionKey(key)): Extension<RegionKey>,
+    request: Request,
+) -> Result<Json<Contact>, Problem> {
+    let (parts, form) = message::<Acceptance>(request).await?;
+    check_name(&form.region)?;
+    let view = api.backend.view();
+    let found = view
+        .fleet
+        .regions()
+        .invitations
+        .iter()
+        .find(|(_, known)| known.hash == key);
+    let (name, invitation) = found.ok_or_else(|| {
+        Problem::new(
+            Code::Unauthenticated,
+            "the key is not that of an invitation",
+        )
+    })?;
+    let own_name = api
+        .cluster_name(&view.fleet)
+        .unwrap_or_else(|| Arc::clone(&form.region));
+    let proposal = change(
+        name,
+        Some(Arc::clone(&own_name)),
+        RegionStep::Accept(key, read_roster(&form.roster)?),
+    );
+    // A used or expired token must not write to the log.
+    apply_to_copy(&api, &view, origin(&parts, name), &proposal)?;
+    if own_name != form.region {
+        return Err(Problem::new(
+            Code::RegionNameClash,
+            format_args!("the invitation is from {own_name}: add it under that name"),
+        ));
+    }
+    if let Some(other) = form.invited.filter(|invited| invited != name) {
+        return Err(Problem::new(
+            Code::RegionNameClash,
+            format_args!("the invitation is for {name}, not for {other}"),
+        ));
+    }
+    if invitation.roster.is_none() {
+        propose(&api, &parts, name, proposal).await?;
+    }
+    describe(&api, Arc::clone(name), invitation.grant).await
+}
+
+/// Records the roster of the caller, and answers with that of this cluster.
+async fn exchange(
+    State(api): State<Api>,
+    Invited { name, invitation }: Invited,
+    Extension(RosterTurn(turn)): Extension<RosterTurn>,
+    request: Request,
+) -> Result<Json<Contact>, Problem> {
+    let roster = read_roster(&message(request).await?.1)?;
+    if invitation
+        .roster
+        .as_ref()
+        .is_some_and(|known| known.lineage != roster.lineage)
+    {
+        // A recovered cluster keeps a key, but its later keys would never be recorded.
+        return Err(Problem::new(
+            Code::Unauthenticated,
+            "the cluster was restored and needs a new invitation",
+        ));
+    }
+    if invitation
+        .roster
+        .is_some_and(|known| roster.supersedes(&known))
+    {
+        // The task outlives the request, so that a caller cannot skip the pause by hanging up.
+        let (api, name) = (api.clone(), Arc::clone(&name));
+        Tasks::new().spawn(async move {
+            if let Ok(_turn) = turn.try_lock() {
+                contact::record(&api, &name, RegionStep::UpdateInvited(roster)).await;
+                sleep(RECORD_PAUSE).await;
+            }
+        });
+    }
+    describe(&api, name, invitation.grant).await
+}
+
+/// Ends the invitation of the caller.
+async fn leave(
+    State(api): State<Api>,
+    Invited { name, .. }: Invited,
+    parts: Parts,
+) -> Result<StatusCode, Problem> {
+    propose(&api, &parts, &name, change(&name, None, RegionStep::Revoke)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T), Problem> {
+    let (parts, body) = request.into_parts();
+    let body = extract::read(&parts.headers, body, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT).await?;
+    let message = extract::json(&parts.headers, &body)?;
+    Ok((parts, message))
+}
+
+fn read_roster(roster: &WireRoster) -> Result<Roster, Problem> {
+    roster.read().ok_or_else(|| {
+        Problem::new(
+            Code::ValidationFailed,
+            "the keys or addresses are malformed or too many",
+        )
+    })
+}
+
+fn origin(parts: &Parts, cluster: &str) -> Origin {
+    Origin {
+        actor: grant::actor(grant::operator(&parts.headers), cluster),
+        request_id: parts
+            .extensions
+            .get()
+            .map(|RequestId(id)| Arc::clone(id))
+            .unwrap_or_default(),
+        idempotency: None,
+    }
+}
+
+async fn propose(
+    api: &Api,
+    parts: &Parts,
+    cluster: &str,
+    proposal: Proposal,
+) -> Result<(), Problem> {
+    let from = parts
+        .extensions
+        .get()
+        .map(|ClientAddr(address)| address.to_string());
+    let audited = proposal.by_operator(from.unwrap_or_default().into());
+    expect_done(api.backend.propose(origin(parts, cluster), audited).await?)
+}
+
+async fn describe(api: &Api, invited: Arc<str>, grant: Grant) -> Result<Json<Contact>, Problem> {
+    let summary = FleetSummary::of(api, &*api.index().await?, &api.backend.status());
+    Ok(Json(Contact {
+        invited,
+        grant,
+        roster: contact::own_roster(api).into(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        summary: serde_json::from_value(json!(summary))
+            .map_err(|error| Problem::new(Code::Internal, error))?,
+    }))
+}

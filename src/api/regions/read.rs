@@ -1,0 +1,306 @@
+//! Reads from several clusters at once, and merges the answers that arrive in time.
+
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http::{HeaderMap, HeaderValue, header};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::remote::{MissingRegion, Remote, refusal};
+use super::target::{LocalCall, RequestTarget, Scope};
+use crate::api::Api;
+use crate::api::freshness::{CONSISTENT, STALE};
+use crate::api::live::blocking;
+use crate::api::paging::{ListKind, PageRequest};
+use crate::api::problem::{Code, Problem};
+use crate::api::request_layer::RequestPermit;
+use crate::regions::cursor::{Cursor, SEPARATOR};
+use crate::regions::pages::{self, Position, RegionPage};
+use crate::regions::totals::{CountTotals, SummaryTotals};
+use crate::regions::{CallError, wire};
+
+/// The maximum size of a page from a region.
+const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The maximum size of a summary or of counts.
+const TOTALS_BYTES_MAX: usize = 512 * 1024;
+/// The maximum size of any other answer.
+pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The keys of the items of a page. Lists that cross regions add this extension to their response.
+#[derive(Clone, Debug)]
+pub(in crate::api) struct PageKeys {
+    pub(in crate::api) page: PageRequest,
+    /// For each item, the bytes by which regions are merged in ascending order, and the key for its token.
+    pub(in crate::api) keys: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+/// Adds the field `positions` to a page. Other responses are returned unchanged.
+pub(super) async fn with_positions(mut response: Response) -> Result<Response, Problem> {
+    let Some(PageKeys { page, keys }) = response.extensions_mut().remove() else {
+        return Ok(response);
+    };
+    let positions: Vec<_> = keys
+        .iter()
+        .map(|(order, key)| Position(hex::encode(order), page.token(key)))
+        .collect();
+    let mut response = buffered(response).await?;
+    response.headers_mut().remove(header::CONTENT_LENGTH);
+    Ok(response.map(|body| {
+        Body::from(pages::with_field(
+            &String::from_utf8_lossy(&body),
+            "positions",
+            &json!(positions).to_string(),
+        ))
+    }))
+}
+
+/// The complete answer of a cluster.
+type Answer = Response<Bytes>;
+
+async fn buffered(response: Response) -> Result<Answer, Problem> {
+    let (head, body) = response.into_parts();
+    let body = to_bytes(body, usize::MAX)
+        .await
+        .map_err(|error| Problem::new(Code::Internal, error))?;
+    Ok(http::Response::from_parts(head, body))
+}
+
+/// The answers of all clusters in a scope.
+struct Answers {
+    api: Api,
+    own: Option<(Arc<str>, Answer)>,
+    others: Vec<(Arc<Remote>, Result<Answer, CallError>)>,
+}
+
+/// Parsed answers by cluster, beginning with this one, and the regions without a valid answer.
+type Parsed<T> = (Vec<(Arc<str>, T)>, Vec<MissingRegion>);
+
+impl Answers {
+    /// Asks all clusters at the same time. `target_of` returns the request for the cluster with a name.
+    async fn gather(
+        api: &Api,
+        scope: &Scope,
+        local: LocalCall,
+        bytes_max: usize,
+        target_of: &(dyn Fn(&str) -> RequestTarget + Sync),
+    ) -> Result<Self, Problem> {
+        let permit = local.request.extensions().get::<RequestPermit>().cloned();
+        let own = async {
+            let answer = match scope.named() {
+                Some(_) => None,
+                None => match local.run(api, &target_of(&scope.own_name)).await {
+                    Err(problem) if problem.code() == Code::AgentNotFound && scope.is_all() => None,
+                    answer => Some(buffered(with_positions(answer?).await?).await?),
+                },
+            };
+            // Waiting for a slow region must not use up the slots of local requests. Each region has its own.
+            permit.inspect(RequestPermit::release);
+            Ok::<_, Problem>(answer.map(|answer| (Arc::clone(&scope.own_name), answer)))
+        };
+        let mut calls = Vec::new();
+        for remote in &scope.remotes {
+            let target = target_of(&remote.link.name).to_string();
+            calls.push(async move { (Arc::clone(remote), remote.get(&target, bytes_max).await) });
+        }
+        let (own, others) = tokio::try_join!(own, async { Ok(join_all(calls).await) })?;
+        if let (Some(remote), [(_, Err(error))]) = (scope.named(), &others[..])
+            && let Some(problem) = refusal(&remote.link.name, error)
+        {
+            return Err(problem);
+        }
+        Ok(Self {
+            api: api.clone(),
+            own,
+            others,
+        })
+    }
+
+    async fn of_totals(api: &Api, scope: &Scope, local: LocalCall) -> Result<Self, Problem> {
+        Self::gather(api, scope, local, TOTALS_BYTES_MAX, &|_| {
+            scope.target.clone()
+        })
+        .await
+    }
+
+    fn parse<'a, T>(
+        &'a self,
+        parse: impl Fn(&'a [u8]) -> Result<T, CallError>,
+    ) -> Result<Parsed<T>, Problem> {
+        let (mut parsed, mut missing) = (Vec::new(), Vec::new());
+        if let Some((name, answer)) = &self.own {
+            let own = parse(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
+            parsed.push((Arc::clone(name), own));
+        }
+        for (remote, answer) in &self.others {
+            match answer
+                .as_ref()
+                .map_err(CallError::clone)
+                .and_then(|answer| parse(answer.body()))
+            {
+                Ok(value) => parsed.push((Arc::clone(&remote.link.name), value)),
+                Err(error) => missing.push(remote.missing(&self.api, &error)),
+            }
+        }
+        Ok((parsed, missing))
+    }
+
+    /// Returns the text of a merged answer.
+    fn render(&self, merged: impl Serialize, missing: &[MissingRegion]) -> String {
+        let mut body = json!(merged);
+        body["incomplete"] = json!(missing);
+        body["applied_index"] = self.api.backend.view().applied_index.into();
+        body.to_string()
+    }
+
+    /// Builds the response on a blocking thread. It is marked as stale if any of the answers is.
+    async fn respond(
+        self,
+        merge: impl FnOnce(&Self) -> Result<String, Problem> + Send + 'static,
+    ) -> Result<Response, Problem> {
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        );
+        if self.is_stale() {
+            headers.insert(STALE, HeaderValue::from_static("true"));
+        }
+        let turn = Arc::clone(&self.api.regions.merging).lock_owned().await;
+        let merging = blocking(move || {
+            let _turn = turn;
+            merge(&self)
+        });
+        Ok((headers, merging.await??).into_response())
+    }
+
+    fn is_stale(&self) -> bool {
+        let others = self
+            .others
+            .iter()
+            .filter_map(|(_, answer)| answer.as_ref().ok());
+        others
+            .chain(self.own.iter().map(|(_, answer)| answer))
+            .any(|answer| answer.headers().contains_key(STALE))
+    }
+}
+
+/// Merges a page of agents, groups or rollouts.
+pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
+    let target = &scope.target;
+    let criteria = target
+        .with("limit", None)
+        .with("continue", None)
+        .with("labels", None)
+        .with(CONSISTENT, None);
+    let page = PageRequest::new(
+        ListKind::Regions,
+        target.get("limit"),
+        &[Some(&scope.region), Some(&criteria.to_string())],
+    )?;
+    let mut cursor = match target.get("continue") {
+        None => Cursor::default(),
+        Some(token) => {
+            let (binding, cursor) = token
+                .split_once(SEPARATOR)
+                .ok_or_else(|| page.invalid_token())?;
+            page.after(Some(binding))?;
+            Cursor::parse(cursor).ok_or_else(|| page.invalid_token())?
+        }
+    };
+    let target = target.with("limit", Some(&page.limit.to_string()));
+    let answers = Answers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| {
+        target.with("continue", cursor.get(name))
+    })
+    .await?;
+    let merge = move |answers: &Answers| {
+        let (parts, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
+        let (items, has_more) = pages::merge(&parts, page.limit, &mut cursor);
+        let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
+        if let Some(total) = parts
+            .iter()
+            .filter_map(|(_, part)| part.total)
+            .reduce(u64::saturating_add)
+        {
+            body["total"] = total.into();
+        }
+        Ok(pages::with_field(
+            &answers.render(body, &missing),
+            "items",
+            &items,
+        ))
+    };
+    answers.respond(merge).await
+}
+
+/// Adds up the counts of agents.
+pub(super) async fn counts(
+    api: &Api,
+    scope: &Scope,
+    local: LocalCall,
+) -> Result<Response, Problem> {
+    let merge = |answers: &Answers| {
+        let (parts, missing) = answers.parse(wire::parse)?;
+        Ok(answers.render(
+            CountTotals::sum(parts.into_iter().map(|(_, part)| part)),
+            &missing,
+        ))
+    };
+    Answers::of_totals(api, scope, local)
+        .await?
+        .respond(merge)
+        .await
+}
+
+/// Adds up summaries. Without any, it fails, because zeros would look like a healthy fleet.
+pub(super) async fn summary(
+    api: &Api,
+    scope: &Scope,
+    local: LocalCall,
+) -> Result<Response, Problem> {
+    let merge = |answers: &Answers| {
+        let (parts, mut missing) = answers.parse(wire::parse)?;
+        match missing.pop_if(|_| parts.is_empty()) {
+            Some(region) => Err(region.into()),
+            None => Ok(answers.render(SummaryTotals::sum(parts.into_iter()), &missing)),
+        }
+    };
+    Answers::of_totals(api, scope, local)
+        .await?
+        .respond(merge)
+        .await
+}
+
+/// Returns an object of one region. An agent that several regions know is taken from one where it is connected.
+pub(super) async fn object(
+    api: &Api,
+    scope: &Scope,
+    local: LocalCall,
+) -> Result<Response, Problem> {
+    let mut answers = Answers::gather(api, scope, local, OBJECT_BYTES_MAX, &|_| {
+        scope.target.clone()
+    })
+    .await?;
+    answers.others.retain(|(_, answer)| !matches!(answer, Err(CallError::Refused { code, .. }) if code == Code::AgentNotFound.as_str()));
+    let choose = |answers: &Answers| {
+        let (found, mut missing) = answers.parse(wire::parse::<Map<String, Value>>)?;
+        let best = found
+            .into_iter()
+            .min_by_key(|(_, object)| object.get("state").is_none_or(|state| state != "connected"));
+        let Some((region, mut object)) = best else {
+            return Err(missing.pop().map_or_else(
+                || Problem::new(Code::AgentNotFound, "no region has this agent"),
+                Problem::from,
+            ));
+        };
+        object.insert("region".to_owned(), json!(region));
+        if !missing.is_empty() {
+            object.insert("incomplete".to_owned(), json!(missing));
+        }
+        Ok(Value::Object(object).to_string())
+    };
+    answers.respond(choose).await
+}

@@ -1,0 +1,286 @@
+//! A region as this node sees it: its connection, and the result of the last contact.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ampora_raft::outcome::{RegionRejection, Rejection};
+use ampora_raft::records::{Grant, Region};
+use bytes::Bytes;
+use http::{Method, Request, Response, header};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use utoipa::ToSchema;
+
+use super::contact;
+use crate::api::Api;
+use crate::api::problem::{Code, Problem};
+use crate::cluster::peer::NodeKey;
+use crate::regions::error::printable;
+use crate::regions::wire::{Contact, REGION_HEADER, RegionSummary};
+use crate::regions::{CallError, Link};
+use crate::tasks::Tasks;
+use crate::telemetry;
+use crate::view::timestamp::rfc3339;
+
+/// How long a read waits for a region.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of reads in progress per region. Changes and contacts do not count.
+const READS_MAX: usize = 32;
+
+/// The regions of a node.
+#[derive(Default)]
+pub(in crate::api) struct RegionRegistry {
+    /// The key of this node, and the tasks that contact regions.
+    pub(super) started: OnceLock<(Arc<NodeKey>, Tasks)>,
+    remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,
+    /// Held while answers are merged, which takes several times their size in memory.
+    pub(super) merging: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// A region that this cluster has added.
+pub(super) struct Remote {
+    pub(super) link: Link,
+    pub(super) grant: Grant,
+    /// Cancelled when the region is removed or the node stops.
+    pub(super) ended: CancellationToken,
+    lineage: u128,
+    own_name: Arc<str>,
+    reads: Arc<Semaphore>,
+    health: Mutex<RemoteHealth>,
+}
+
+#[derive(Default)]
+struct RemoteHealth {
+    /// The failure of the last contact.
+    failure: Option<CallError>,
+    /// Wall time of the last change between reachable and unreachable.
+    since_ms: u64,
+    /// The last successful contact and its wall time.
+    last: Option<(u64, Contact)>,
+}
+
+/// A region, as the answering node has seen it since its start.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Region)]
+pub(super) struct RegionBody {
+    name: Arc<str>,
+    /// `reachable` or `unreachable`.
+    pub(super) state: &'static str,
+    /// The start of this state.
+    since: String,
+    /// The cause, if the region is unreachable.
+    reason: Option<String>,
+    last_contact: Option<String>,
+    /// The version of the node that answered last.
+    version: Option<String>,
+    /// `read` or `rollouts`.
+    grant: &'static str,
+    /// The known peer addresses.
+    addresses: Vec<Arc<str>>,
+    /// The numbers at the last contact.
+    summary: Option<RegionSummary>,
+}
+
+/// A region whose data is missing from an answer.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct MissingRegion {
+    region: Arc<str>,
+    reason: String,
+    /// The start of the outage, or the time of this request if only it has failed.
+    since: String,
+}
+
+impl Api {
+    /// Returns the regions of the fleet by name. Starts contacting new ones, and stops for removed ones.
+    pub(super) fn remotes(&self) -> Vec<Arc<Remote>> {
+        let Some((key, tasks)) = self.regions.started.get() else {
+            return Vec::new();
+        };
+        let mut remotes = self.regions.remotes.lock();
+        let regions = Arc::clone(self.backend.view().fleet.regions());
+        remotes.retain(|name, remote| {
+            let is_same = |region: &Region| {
+                (region.roster.lineage, region.grant) == (remote.lineage, remote.grant)
+            };
+            let stays = regions.added.get(name).is_some_and(is_same)
+                && regions.name.as_ref() == Some(&remote.own_name);
+            if !stays {
+                let _no_contact_ends = remote.health.lock();
+                remote.ended.cancel();
+                telemetry::regions::set_reachable(name, None);
+            }
+            stays
+        });
+        for (name, region) in &regions.added {
+            let remote = remotes.entry(Arc::clone(name)).or_insert_with(|| {
+                let remote = Arc::new(Remote {
+                    link: Link::new(Arc::clone(name), Arc::clone(key), region.roster.clone()),
+                    grant: region.grant,
+                    ended: tasks.stopping().child_token(),
+                    lineage: region.roster.lineage,
+                    own_name: regions.name.clone().unwrap_or_default(),
+                    reads: Arc::new(Semaphore::new(READS_MAX)),
+                    health: Mutex::new(RemoteHealth {
+                        since_ms: self.backend.now().wall_ms,
+                        ..RemoteHealth::default()
+                    }),
+                });
+                let contacts = contact::keep_contact(self.clone(), Arc::clone(&remote));
+                tasks.spawn(remote.ended.clone().run_until_cancelled_owned(contacts));
+                remote
+            });
+            remote.link.learn(&region.roster);
+        }
+        remotes.values().cloned().collect()
+    }
+
+    pub(super) fn remote(&self, name: &str) -> Result<Arc<Remote>, Problem> {
+        let found = self
+            .remotes()
+            .into_iter()
+            .find(|remote| *remote.link.name == *name);
+        found.ok_or_else(|| Rejection::from(RegionRejection::UnknownRegion(name.into())).into())
+    }
+}
+
+/// Builds a request to a region. The host is a placeholder, because the key identifies the server.
+pub(super) fn request(
+    own_name: &str,
+    method: Method,
+    target: &str,
+    json: String,
+) -> Result<Request<Bytes>, CallError> {
+    Request::builder()
+        .method(method)
+        .uri(format!("https://localhost{target}"))
+        .header(REGION_HEADER, own_name)
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(json.into())
+        .map_err(|error| CallError::Connect(error.to_string()))
+}
+
+impl Remote {
+    pub(super) fn request(
+        &self,
+        method: Method,
+        target: &str,
+        json: String,
+    ) -> Result<Request<Bytes>, CallError> {
+        request(&self.own_name, method, target, json)
+    }
+
+    /// Returns the failure of the last contact, so that no request waits for a region that is known to be away.
+    pub(super) fn check_reachable(&self) -> Result<(), CallError> {
+        self.health.lock().failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Reads from the region. The answer counts against the limit of reads until it is dropped.
+    pub(super) async fn get(
+        &self,
+        target: &str,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, CallError> {
+        self.check_reachable()?;
+        let permit = Arc::clone(&self.reads)
+            .try_acquire_owned()
+            .map_err(|_| CallError::Busy)?;
+        let request = self.request(Method::GET, target, String::new())?;
+        let mut answer = self.link.call(request, READ_TIMEOUT, bytes_max).await?;
+        answer.extensions_mut().insert(Arc::new(permit));
+        Ok(answer)
+    }
+
+    /// Records the result of a contact that began at `wall_ms`.
+    pub(super) fn observe(&self, wall_ms: u64, result: Result<Contact, CallError>) {
+        let (region, mut health) = (&self.link.name, self.health.lock());
+        if self.ended.is_cancelled() {
+            return;
+        }
+        telemetry::regions::set_reachable(region, Some(result.is_ok()));
+        if health.failure.is_some() != result.is_err() {
+            health.since_ms = wall_ms;
+            match &result {
+                Ok(_) => tracing::info!(%region, "a region is reachable again"),
+                Err(error) => tracing::warn!(%region, "a region is unreachable: {error}"),
+            }
+        }
+        health.failure = result
+            .map(|contact| health.last = Some((wall_ms, contact)))
+            .err();
+    }
+
+    /// Returns `None` until the first contact has ended.
+    pub(super) fn is_reachable(&self) -> Option<bool> {
+        let health = self.health.lock();
+        (health.last.is_some() || health.failure.is_some()).then_some(health.failure.is_none())
+    }
+
+    pub(super) fn body(&self) -> RegionBody {
+        let health = self.health.lock();
+        let last = health.last.as_ref();
+        let reason = health.failure.as_ref().map(CallError::to_string);
+        let reason = reason.or_else(|| {
+            last.is_none()
+                .then(|| "the first contact is in progress".to_owned())
+        });
+        RegionBody {
+            name: Arc::clone(&self.link.name),
+            state: if reason.is_none() {
+                "reachable"
+            } else {
+                "unreachable"
+            },
+            since: rfc3339(health.since_ms),
+            reason,
+            last_contact: last.map(|(wall_ms, _)| rfc3339(*wall_ms)),
+            version: last.map(|(_, contact)| printable(&contact.version)),
+            grant: self.grant.as_str(),
+            addresses: self.link.roster().addresses,
+            summary: last.map(|(_, contact)| contact.summary.clone()),
+        }
+    }
+
+    pub(super) fn missing(&self, api: &Api, error: &CallError) -> MissingRegion {
+        let (now_ms, health) = (api.backend.now().wall_ms, self.health.lock());
+        MissingRegion {
+            region: Arc::clone(&self.link.name),
+            reason: error.to_string(),
+            since: rfc3339(health.failure.as_ref().map_or(now_ms, |_| health.since_ms)),
+        }
+    }
+
+    /// Converts a failed call to the problem for the operator.
+    pub(super) fn problem(&self, api: &Api, error: &CallError) -> Problem {
+        refusal(&self.link.name, error).unwrap_or_else(|| self.missing(api, error).into())
+    }
+}
+
+/// Returns the problem with which a region has answered, if this version knows its code.
+pub(super) fn refusal(region: &str, error: &CallError) -> Option<Problem> {
+    let CallError::Refused { code, detail } = error else {
+        return None;
+    };
+    // A 401 would sign the operator out of this cluster.
+    let code = Code::ALL
+        .iter()
+        .find(|known| known.as_str() == code && **known != Code::Unauthenticated)?;
+    Some(Problem::new(*code, format_args!("{region}: {detail}")))
+}
+
+impl From<MissingRegion> for Problem {
+    fn from(
+        MissingRegion {
+            region,
+            reason,
+            since,
+        }: MissingRegion,
+    ) -> Self {
+        Problem::new(
+            Code::RegionUnreachable,
+            format_args!("{region} has been unreachable since {since}: {reason}"),
+        )
+    }
+}

@@ -1,0 +1,123 @@
+//! The OpenAPI description of `/regions`, and of what the parameter `region` adds to other operations.
+
+use std::collections::BTreeMap;
+
+use http::Method;
+use serde_json::{Value, json};
+use utoipa::{PartialSchema, ToSchema};
+
+use super::added::{NewRegion, RegionList};
+use super::grant::Sharing;
+use super::invitations::{CreatedInvitation, InvitationList, NewInvitation};
+use super::remote::{MissingRegion, RegionBody};
+use crate::api::cluster::NoQuery;
+use crate::api::openapi::Operation;
+use crate::api::problem::Code;
+
+/// The schemas that get the field `region`.
+const OF_ONE_REGION: [&str; 10] = [
+    "Agent",
+    "AgentRow",
+    "Components",
+    "Concern",
+    "EffectiveConfig",
+    "Group",
+    "HealthTree",
+    "Rollout",
+    "RolloutPreview",
+    "SuggestionList",
+];
+/// The schemas that get the field `incomplete`.
+const MERGED: [&str; 6] = [
+    "Agent",
+    "AgentList",
+    "CountsByKey",
+    "FleetSummary",
+    "GroupList",
+    "RolloutList",
+];
+
+pub(in crate::api) fn operations() -> Vec<Operation> {
+    let (regions, invitations) = ("/api/v1/regions", "/api/v1/regions/invitations");
+    vec![
+        Operation::get(regions, "list_regions", "List the clusters that this one may call")
+            .query::<NoQuery>()
+            .response::<RegionList>(200, "At most 16 regions"),
+        Operation::write(Method::POST, regions, "add_region", "Accept the invitation of another cluster")
+            .description("Connects to an address in the token. A cluster without a name takes the one in the invitation.")
+            .json_body::<NewRegion>(&json!({"name": "eu-1", "token": "ampr_…"}))
+            .response::<RegionBody>(201, "The region")
+            .errors(&[Code::InvitationRefused, Code::LevelRefused, Code::RegionNameClash, Code::RegionNotFound, Code::RegionUnreachable]),
+        Operation::write(Method::DELETE, "/api/v1/regions/{name}", "remove_region", "Remove a region")
+            .description("If the region is reachable, it also removes its invitation.")
+            .empty_response(204, "The region was removed")
+            .errors(&[Code::RegionNotFound]),
+        Operation::get(invitations, "list_invitations", "List the clusters that may call this one")
+            .query::<NoQuery>()
+            .response::<InvitationList>(200, "At most 16 invitations"),
+        Operation::write(Method::POST, invitations, "invite_region", "Invite another cluster")
+            .description("Opens the peer listener, and replaces an invitation of the same name that was not accepted.")
+            .json_body::<NewInvitation>(&json!({"name": "us-1", "grant": "read"}))
+            .response::<CreatedInvitation>(201, "The token, which is shown only once")
+            .errors(&[Code::InvalidSelector, Code::PeerListenerClosed, Code::RegionNameClash, Code::ReservedKey]),
+        Operation::write(Method::DELETE, "/api/v1/regions/invitations/{name}", "remove_invitation", "End the access of another cluster")
+            .description("Its requests and streams end at once. Its rollouts continue if they have made offers.")
+            .empty_response(204, "The invitation was removed")
+            .errors(&[Code::RegionNotFound]),
+    ]
+}
+
+/// Returns the parameter `region` and its errors, if a route crosses regions.
+pub(in crate::api) fn describe_parameter(
+    method: &Method,
+    path: &str,
+) -> Option<(Value, Vec<Code>)> {
+    let sharing = Sharing::of(method, path)?;
+    let name = "[a-z0-9][a-z0-9-]{0,30}";
+    let (text, pattern) = if sharing.is_merged() {
+        (
+            "The name of a cluster, or `*` for this one and all its regions. Waits at most 2 s for them.",
+            format!("^(\\*|{name})$"),
+        )
+    } else {
+        (
+            "The name of the cluster. Defaults to this one.",
+            format!("^{name}$"),
+        )
+    };
+    let mut codes = vec![
+        Code::InvalidParameter,
+        Code::RegionNotFound,
+        Code::RegionUnreachable,
+    ];
+    if sharing == Sharing::Steer {
+        codes.extend([Code::RegionForbidden, Code::RegionReadOnly]);
+    }
+    let schema = json!({"type": "string", "pattern": pattern});
+    Some((
+        json!({"name": "region", "in": "query", "required": false, "description": text, "schema": schema}),
+        codes,
+    ))
+}
+
+/// Adds the fields that answers have only with the parameter `region`.
+pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
+    let missing = MissingRegion::name();
+    let region =
+        json!({"type": "string", "description": "With `region`: the name of the cluster."});
+    let incomplete = json!({
+        "type": "array",
+        "items": {"$ref": format!("#/components/schemas/{missing}")},
+        "description": "With `region`: the regions whose data is missing.",
+    });
+    for (names, field, schema) in [
+        (&OF_ONE_REGION[..], "region", region),
+        (&MERGED[..], "incomplete", incomplete),
+    ] {
+        for name in names {
+            // A wrong name leaves an unused schema, which a test of the document finds.
+            schemas.entry((*name).to_owned()).or_default()["properties"][field] = schema.clone();
+        }
+    }
+    schemas.insert(missing.into_owned(), json!(MissingRegion::schema()));
+}

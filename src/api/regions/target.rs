@@ -1,0 +1,181 @@
+//! Routes an authorized request by its parameter `region`: to the local handler, to other regions, or to both.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use http::Uri;
+use url::form_urlencoded;
+
+use super::grant::{RegionKey, Sharing};
+use super::remote::Remote;
+use super::{events, export, read};
+use crate::api::agents::filter::invalid;
+use crate::api::problem::{Code, Problem};
+use crate::api::request_layer::matched;
+use crate::api::{Api, freshness};
+
+/// The path and the decoded query of a request.
+#[derive(Clone, Debug)]
+pub(super) struct RequestTarget {
+    path: String,
+    query: Vec<(String, String)>,
+}
+
+impl RequestTarget {
+    pub(super) fn new(path: &str, query: &str) -> Self {
+        Self {
+            path: path.to_owned(),
+            query: form_urlencoded::parse(query.as_bytes())
+                .into_owned()
+                .collect(),
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.query
+            .iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value.as_str())
+    }
+
+    /// Returns a copy in which a parameter is replaced or removed. The parameters are sorted.
+    pub(super) fn with(&self, name: &str, value: Option<&str>) -> Self {
+        let mut changed = self.clone();
+        changed.query.retain(|(key, _)| key != name);
+        changed
+            .query
+            .extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        changed.query.sort();
+        changed
+    }
+}
+
+impl fmt::Display for RequestTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(&self.query)
+            .finish();
+        // Lists of uids would otherwise grow beyond the limit of a URI.
+        write!(f, "{}?{}", self.path, query.replace("%2C", ","))
+    }
+}
+
+/// The handler of this cluster, with the request for it.
+pub(super) struct LocalCall {
+    pub(super) request: Request,
+    next: Next,
+}
+
+impl LocalCall {
+    /// Runs the handler with another query.
+    pub(super) async fn run(
+        mut self,
+        api: &Api,
+        target: &RequestTarget,
+    ) -> Result<Response, Problem> {
+        *self.request.uri_mut() = Uri::try_from(target.to_string())
+            .map_err(|error| Problem::new(Code::UriTooLong, error))?;
+        let mut response = freshness::read(api, self.request, self.next).await;
+        response
+            .extensions_mut()
+            .remove::<Problem>()
+            .map_or(Ok(response), Err)
+    }
+}
+
+/// The clusters that a request asks.
+pub(super) struct Scope {
+    /// The value of `region`.
+    pub(super) region: String,
+    /// The request without `region`.
+    pub(super) target: RequestTarget,
+    pub(super) own_name: Arc<str>,
+    pub(super) remotes: Vec<Arc<Remote>>,
+}
+
+impl Scope {
+    pub(super) fn is_all(&self) -> bool {
+        self.region == "*"
+    }
+
+    /// Returns the other region, if the request names one.
+    pub(super) fn named(&self) -> Option<&Arc<Remote>> {
+        self.remotes.first().filter(|_| !self.is_all())
+    }
+}
+
+/// Answers an authorized request.
+pub(in crate::api) async fn dispatch(
+    api: &Api,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let target = RequestTarget::new(
+        request.uri().path(),
+        request.uri().query().unwrap_or_default(),
+    );
+    let sharing = matched(&request).and_then(|path| Sharing::of(request.method(), path));
+    if request.extensions().get::<RegionKey>().is_some() {
+        return answer_region(api, LocalCall { request, next }, &target).await;
+    }
+    let Some(region) = target.get("region").map(str::to_owned) else {
+        return Ok(freshness::read(api, request, next).await);
+    };
+    // Some handlers ignore their query, and would act on this cluster instead of the named one.
+    let sharing = sharing.ok_or_else(|| invalid("region", "is not a parameter of this call"))?;
+    if target
+        .query
+        .iter()
+        .filter(|(key, _)| key == "region")
+        .count()
+        > 1
+    {
+        return Err(invalid("region", "can be given only once"));
+    }
+    if target.get("at").is_some() {
+        return Err(invalid("region", "cannot be combined with `at`"));
+    }
+    let own_name = api.own_region();
+    let remotes = match &*region {
+        "*" if sharing.is_merged() => api.remotes(),
+        "*" => return Err(invalid("region", "must name one region in this call")),
+        name if *name == *own_name => Vec::new(),
+        name => vec![api.remote(name)?],
+    };
+    let scope = Scope {
+        region,
+        target: target.with("region", None),
+        own_name,
+        remotes,
+    };
+    let local = LocalCall { request, next };
+    match sharing {
+        Sharing::List => read::list(api, &scope, local).await,
+        Sharing::Counts => read::counts(api, &scope, local).await,
+        Sharing::Summary => read::summary(api, &scope, local).await,
+        Sharing::Agent | Sharing::Object => read::object(api, &scope, local).await,
+        Sharing::Events => events::merged(api, scope, local).await,
+        Sharing::Steer => match scope.named() {
+            Some(remote) => export::steer(api, remote, &scope.target, local.request).await,
+            None => local.run(api, &scope.target).await,
+        },
+    }
+}
+
+/// Answers another cluster, with the data of this one only.
+async fn answer_region(
+    api: &Api,
+    local: LocalCall,
+    target: &RequestTarget,
+) -> Result<Response, Problem> {
+    if target.get("region").or(target.get("at")).is_some() {
+        return Err(Problem::new(
+            Code::RegionForbidden,
+            "a cluster answers other clusters only with its own current data",
+        ));
+    }
+    read::with_positions(local.run(api, target).await?).await
+}

@@ -1,0 +1,71 @@
+//! Reads all pages of a list.
+
+use http::StatusCode;
+use serde_json::Value;
+
+use super::{Call, Client, ClientError};
+
+/// The largest page size that the REST API allows.
+const PAGE_ITEMS: u32 = 1000;
+
+impl Client {
+    /// Fetches a page. If a list would end early because a region has missed one of its later pages, it tries again.
+    async fn page(&self, call: Call<'_>, is_later: bool) -> Result<Value, ClientError> {
+        for _ in 0..super::RETRIES_MAX {
+            let page = self.get(call.clone()).await?;
+            if !is_later || page["continue"].is_string() || page["incomplete"][0].is_null() {
+                return Ok(page);
+            }
+        }
+        self.get(call).await
+    }
+
+    /// Fetches up to `limit` items of a list. Returns the last response with the items of all pages
+    /// in `field`; its `continue` token points to the rest.
+    pub(in crate::cli::client) async fn pages(
+        &self,
+        call: Call<'_>,
+        field: &str,
+        limit: Option<u32>,
+    ) -> Result<Value, ClientError> {
+        let mut items: Vec<Value> = Vec::new();
+        let mut token: Option<String> = None;
+        let mut is_complete = true;
+        loop {
+            let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
+            let page_size = limit.map_or(PAGE_ITEMS, |limit| {
+                limit.saturating_sub(fetched).min(PAGE_ITEMS)
+            });
+            let page = call
+                .clone()
+                .with("limit", Some(page_size))
+                .with("continue", token.as_ref());
+            let mut response = self.page(page, token.is_some()).await?;
+            let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
+                return Err(ClientError::UnexpectedResponse {
+                    url: self.base().to_owned(),
+                    status: StatusCode::OK.as_u16(),
+                    reason: format!("the list has no `{field}`"),
+                });
+            };
+            let is_empty = page.is_empty();
+            items.extend(page);
+            is_complete &= response["complete"] != false;
+            let next = response.get("continue").and_then(Value::as_str);
+            let is_enough = limit.is_some_and(|limit| items.len() >= limit as usize);
+            match next {
+                // A page can be empty if the node reached its scan limit.
+                Some(next) if !is_enough && (!is_empty || token.as_deref() != Some(next)) => {
+                    token = Some(next.to_owned());
+                }
+                Some(_) | None => {
+                    response[field] = Value::Array(items);
+                    if !is_complete {
+                        response["complete"] = Value::Bool(false);
+                    }
+                    return Ok(response);
+                }
+            }
+        }
+    }
+}

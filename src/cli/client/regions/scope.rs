@@ -1,0 +1,83 @@
+//! The option `--region`, and the output of answers from several clusters.
+
+use serde_json::Value;
+
+use crate::cli::CliError;
+use crate::cli::client::CommandContext;
+use crate::cli::client::http::Call;
+use crate::cli::client::output::Renderers;
+use crate::cli::client::text::{card, cell, items, number, table};
+
+/// The view of `ampora status --region`.
+pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
+    text: |summary, _| {
+        let counts = |field: &str, keys: &[&str]| {
+            let counts = keys
+                .iter()
+                .map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
+            counts.collect::<Vec<_>>().join(", ")
+        };
+        let mut lines = vec![
+            (
+                "agents",
+                counts(
+                    "agents",
+                    &["total", "healthy", "unhealthy", "stale", "disconnected"],
+                ),
+            ),
+            ("rollouts", counts("rollouts", &["running", "paused"])),
+        ];
+        let concerns = items(summary, "attention").iter();
+        lines.extend(concerns.map(|concern| {
+            (
+                "attention",
+                format!("{}: {}", cell(concern, "/region"), cell(concern, "/text")),
+            )
+        }));
+        card(&lines) + &missing(summary)
+    },
+    names: |summary| vec![cell(summary, "/cluster/name")],
+};
+
+impl CommandContext {
+    /// Directs all further calls to a region. The node refuses those that do not cross regions.
+    pub(in crate::cli::client) async fn enter_region(
+        &mut self,
+        region: String,
+    ) -> Result<(), CliError> {
+        // This fails on an older node, which would ignore the region in some calls and change its own cluster.
+        self.client.get(Call::get(&["regions"])).await?;
+        self.client.region = Some(if region == "all" {
+            "*".to_owned()
+        } else {
+            region
+        });
+        Ok(())
+    }
+}
+
+/// Returns one line for each region whose data an answer lacks.
+pub(in crate::cli::client) fn missing(answer: &Value) -> String {
+    let lines = items(answer, "incomplete").iter().map(|missing| {
+        let [region, since, reason] =
+            ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
+        format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
+    });
+    lines.collect()
+}
+
+/// Formats the rows of a list. With `--region`, it adds the cluster of each row and names missing regions.
+pub(in crate::cli::client) fn list_table(
+    list: &Value,
+    head: &[&str],
+    mut rows: Vec<Vec<String>>,
+    empty: &str,
+) -> String {
+    if list.get("incomplete").is_none() {
+        return table(head, rows, empty);
+    }
+    for (row, item) in rows.iter_mut().zip(items(list, "items")) {
+        row.insert(0, cell(item, "/region"));
+    }
+    table(&[&["CLUSTER"], head].concat(), rows, "nothing found") + &missing(list)
+}

@@ -1,0 +1,52 @@
+//! The TLS connections of other clusters, which share the peer listener under their own protocol name.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use rustls::pki_types::ServerName;
+use tokio::io::AsyncBufReadExt;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client, server};
+
+use super::key::{KeyHash, NodeKey};
+use super::trust::{REGION_PROTOCOL, client_settings};
+use crate::net::limits::WriteTimeout;
+
+/// An authenticated connection from another cluster.
+pub type RegionStream = server::TlsStream<WriteTimeout<TcpStream>>;
+
+/// Serves other clusters. Their keys never give access to the calls between members.
+pub trait RegionHandler: Send + Sync + 'static {
+    /// Returns `true` if the key belongs to an invitation or to a node of an invited cluster.
+    fn trusts(&self, key: &KeyHash) -> bool;
+
+    /// Serves a connection. Dropping the future closes it.
+    fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr)
+    -> BoxFuture<'static, ()>;
+}
+
+/// Connects to a node of another cluster that has one of the `expected` keys. The caller limits the time.
+///
+/// # Errors
+/// Fails if the node is unreachable, has another key, or does not accept `key`.
+pub async fn connect_region(
+    address: &str,
+    key: &NodeKey,
+    expected: &[KeyHash],
+) -> io::Result<client::TlsStream<TcpStream>> {
+    let mut settings = client_settings(key, expected.to_vec()).map_err(io::Error::other)?;
+    settings.alpn_protocols = vec![REGION_PROTOCOL.to_vec()];
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let name = ServerName::from(stream.peer_addr()?.ip());
+    let mut stream = TlsConnector::from(Arc::new(settings))
+        .connect(name, stream)
+        .await?;
+    // In TLS 1.3, a server refuses a key after the client has finished. Its first bytes show that it did not.
+    if stream.fill_buf().await?.is_empty() {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(stream)
+}

@@ -1,0 +1,57 @@
+//! A position in several regions at once, for `continue` tokens and event ids.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use ampora_raft::records::Regions;
+
+/// Occurs neither in names nor in positions, and needs no escaping in a URL.
+pub(crate) const SEPARATOR: char = '~';
+const POSITION_BYTES_MAX: usize = 256;
+
+/// The token or event id of each region, which only that region interprets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Cursor(BTreeMap<String, String>);
+
+impl Cursor {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut cursor = Self::default();
+        let mut parts = text.split(SEPARATOR);
+        while let Some(region) = parts.next() {
+            let position = parts.next().filter(|position| is_position(position))?;
+            if !is_position(region) || cursor.0.len() > Regions::MAX {
+                return None;
+            }
+            cursor.set(region, position);
+        }
+        Some(cursor)
+    }
+
+    pub(crate) fn get(&self, region: &str) -> Option<&str> {
+        self.0.get(region).map(String::as_str)
+    }
+
+    pub(crate) fn set(&mut self, region: &str, position: &str) {
+        self.0.insert(region.to_owned(), position.to_owned());
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (at, (region, position)) in self.0.iter().enumerate() {
+            if at > 0 {
+                write!(f, "{SEPARATOR}")?;
+            }
+            write!(f, "{region}{SEPARATOR}{position}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns `true` if a text can be a part of a cursor without changing the other parts.
+pub(super) fn is_position(text: &str) -> bool {
+    (1..=POSITION_BYTES_MAX).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}

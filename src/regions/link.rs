@@ -1,0 +1,259 @@
+//! One HTTP/2 connection to any node of a region, with limits on every call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::records::Roster;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Incoming};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::CallError;
+use crate::clock::SystemClock;
+use crate::cluster::peer::{NodeKey, connect_region};
+use crate::net::TaskExecutor;
+use crate::tasks::Tasks;
+use crate::telemetry;
+
+/// The maximum number of event streams. A connection carries 128 requests at a time.
+const STREAMS_MAX: usize = 64;
+/// The flow control window of a request. That of the connection is the sum, so a stalled stream delays no other.
+const WINDOW_BYTES: u32 = 256 * 1024;
+/// The head start of each address over the next one.
+const CONNECT_STAGGER: Duration = Duration::from_millis(250);
+/// The idle time before a ping, and the time limit of its answer. It ends streams on a dead connection.
+const PING_AFTER: Duration = Duration::from_secs(10);
+/// The maximum size of a problem.
+const PROBLEM_BYTES_MAX: usize = 64 * 1024;
+
+type Sender = SendRequest<Full<Bytes>>;
+
+/// The client for one region. It connects on demand.
+#[derive(Debug)]
+pub struct Link {
+    /// The name of the region.
+    pub name: Arc<str>,
+    key: Arc<NodeKey>,
+    state: Mutex<LinkState>,
+    /// Held while connecting, so that concurrent calls share one connection.
+    connecting: tokio::sync::Mutex<()>,
+    streams: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct LinkState {
+    roster: Roster,
+    sender: Option<Sender>,
+    /// Cancelled when the connection is given up.
+    abandoned: CancellationToken,
+    /// The position of the address to try first.
+    first: usize,
+}
+
+impl LinkState {
+    fn disconnect(&mut self) -> bool {
+        std::mem::take(&mut self.abandoned).cancel();
+        self.sender.take().is_some()
+    }
+}
+
+/// The body of an event stream.
+pub(crate) struct RegionEvents {
+    body: Incoming,
+    abandoned: CancellationToken,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl RegionEvents {
+    /// Returns the next chunk. The stream ends when the link leaves its node, which may have lost its cluster.
+    pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
+        let frame = self.abandoned.run_until_cancelled(self.body.frame()).await;
+        frame??.ok()?.into_data().ok()
+    }
+}
+
+impl Link {
+    /// Creates a client that authenticates with `key` and trusts only the keys of `roster`.
+    pub fn new(name: Arc<str>, key: Arc<NodeKey>, roster: Roster) -> Self {
+        // The nodes of a cluster prefer different nodes of the region.
+        let first = usize::from(key.key_hash()[0]);
+        Self {
+            name,
+            key,
+            state: Mutex::new(LinkState {
+                roster,
+                sender: None,
+                abandoned: CancellationToken::new(),
+                first,
+            }),
+            connecting: tokio::sync::Mutex::default(),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        }
+    }
+
+    /// Returns the latest known keys and addresses.
+    pub(crate) fn roster(&self) -> Roster {
+        self.state.lock().roster.clone()
+    }
+
+    /// Adopts a later roster. The next call connects again, because the current node may have been removed.
+    pub(crate) fn learn(&self, roster: &Roster) {
+        let mut state = self.state.lock();
+        if roster.supersedes(&state.roster) {
+            state.roster.clone_from(roster);
+            state.disconnect();
+        }
+    }
+
+    /// Makes the next call connect again, preferably to another node. Returns `true` if there was a connection.
+    pub(crate) fn disconnect(&self) -> bool {
+        self.state.lock().disconnect()
+    }
+
+    /// Sends a request and returns a successful answer of at most `bytes_max` bytes.
+    ///
+    /// # Errors
+    /// Fails if the region refuses the request, or its answer is not complete `within` the time.
+    pub async fn call(
+        &self,
+        request: Request<Bytes>,
+        within: Duration,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, CallError> {
+        self.measured(within, async {
+            let (head, body) = self.send(request).await?.into_parts();
+            Ok(Response::from_parts(head, collect(body, bytes_max).await?))
+        })
+        .await
+    }
+
+    /// Opens an event stream.
+    pub(crate) async fn open(
+        &self,
+        request: Request<Bytes>,
+        within: Duration,
+    ) -> Result<RegionEvents, CallError> {
+        self.measured(within, async {
+            let permit = Arc::clone(&self.streams)
+                .try_acquire_owned()
+                .map_err(|_| CallError::Busy)?;
+            let abandoned = self.state.lock().abandoned.clone();
+            let body = self.send(request).await?.into_body();
+            Ok(RegionEvents {
+                body,
+                abandoned,
+                _permit: permit,
+            })
+        })
+        .await
+    }
+
+    async fn measured<T>(
+        &self,
+        within: Duration,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let began = SystemClock.micros();
+        let result = timeout(within, call)
+            .await
+            .unwrap_or(Err(CallError::Timeout(within)));
+        let outcome = result.as_ref().map_or_else(CallError::outcome, |_| "ok");
+        telemetry::regions::requested(&self.name, outcome, SystemClock.elapsed(began));
+        result
+    }
+
+    async fn send(&self, request: Request<Bytes>) -> Result<Response<Incoming>, CallError> {
+        let mut sender = self.sender().await?;
+        let response = sender
+            .send_request(request.map(Full::new))
+            .await
+            .map_err(|_| CallError::Broken)?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = collect(response.into_body(), PROBLEM_BYTES_MAX).await?;
+        Err(CallError::of_answer(status, &body))
+    }
+
+    async fn sender(&self) -> Result<Sender, CallError> {
+        let _connecting = self.connecting.lock().await;
+        let (roster, first) = {
+            let state = self.state.lock();
+            if let Some(sender) = state.sender.as_ref().filter(|sender| !sender.is_closed()) {
+                return Ok(sender.clone());
+            }
+            (state.roster.clone(), state.first)
+        };
+        let mut attempts = FuturesUnordered::new();
+        for (turn, position) in (0..).zip(first..first + roster.addresses.len()) {
+            attempts.push(self.connect(
+                &roster,
+                position % roster.addresses.len(),
+                CONNECT_STAGGER * turn,
+            ));
+        }
+        let mut failure = CallError::Connect("no address is known".to_owned());
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok((position, sender)) => {
+                    let mut state = self.state.lock();
+                    (state.sender, state.first) = (Some(sender.clone()), position + 1);
+                    return Ok(sender);
+                }
+                // A problem with keys says more than a node that is down.
+                Err(error) if matches!(failure, CallError::Connect(_)) => failure = error,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    async fn connect(
+        &self,
+        roster: &Roster,
+        position: usize,
+        delay: Duration,
+    ) -> Result<(usize, Sender), CallError> {
+        sleep(delay).await;
+        let address = &roster.addresses[position];
+        let stream = connect_region(address, &self.key, &roster.keys).await;
+        let stream = stream.map_err(|error| CallError::of_connection(address, &error))?;
+        // These tasks end with the last sender and the last answer.
+        let tasks = Tasks::new();
+        let (sender, connection) = Builder::new(TaskExecutor(tasks.clone()))
+            .timer(TokioTimer::new())
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(128 * WINDOW_BYTES)
+            .keep_alive_interval(PING_AFTER)
+            .keep_alive_timeout(PING_AFTER)
+            .keep_alive_while_idle(true)
+            .handshake(TokioIo::new(stream))
+            .await
+            .map_err(|error| CallError::Connect(format!("{address}: {error}")))?;
+        tasks.spawn(connection);
+        Ok((position, sender))
+    }
+}
+
+/// Reads a body, and stops as soon as it is known to be too large.
+async fn collect(mut body: Incoming, bytes_max: usize) -> Result<Bytes, CallError> {
+    let mut bytes = Vec::new();
+    while body.size_hint().lower().saturating_add(bytes.len() as u64) <= bytes_max as u64 {
+        let Some(frame) = body.frame().await else {
+            return Ok(bytes.into());
+        };
+        let frame = frame.map_err(|_| CallError::Broken)?;
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    Err(CallError::TooLarge(bytes_max))
+}

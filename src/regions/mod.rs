@@ -1,0 +1,16 @@
+//! Other clusters: the connection to each region, and the merging of their answers. See `docs/regions.md`.
+//!
+//! A region is authenticated, but not trusted to behave: every answer is limited in size and time, and parsed before
+//! it is used.
+
+pub(crate) mod cursor;
+pub(crate) mod error;
+pub(crate) mod frames;
+mod link;
+pub(crate) mod pages;
+pub(crate) mod totals;
+pub(crate) mod wire;
+
+pub use error::CallError;
+pub use link::Link;
+pub(crate) use link::RegionEvents;

@@ -1,0 +1,175 @@
+//! Merges one page of each region into one page.
+//!
+//! A region sends the position of each item with its page. The merged page continues each region after its last item
+//! that was used, so no state is kept between pages, and a region that was away loses no item.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::CallError;
+use super::cursor::{Cursor, is_position};
+
+/// The place of an item: a text that sorts in the order of the list, and the token that continues after the item.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Position(pub(crate) String, pub(crate) String);
+
+/// A page of one region. Its items are not interpreted, so fields of other versions pass through.
+#[derive(Debug, Deserialize)]
+pub(crate) struct RegionPage<'a> {
+    #[serde(borrow)]
+    items: Vec<&'a RawValue>,
+    positions: Vec<Position>,
+    r#continue: Option<String>,
+    pub(crate) total: Option<u64>,
+}
+
+impl<'a> RegionPage<'a> {
+    pub(crate) fn parse(body: &'a [u8], limit: usize) -> Result<Self, CallError> {
+        let page: Self = serde_json::from_slice(body).map_err(CallError::invalid)?;
+        let is_valid = page.items.len() <= limit
+            && page.items.len() == page.positions.len()
+            && (page.r#continue.is_none() || !page.items.is_empty())
+            && page.items.iter().all(|item| item.get().starts_with('{'))
+            && page
+                .positions
+                .iter()
+                .all(|Position(_, token)| is_position(token));
+        is_valid
+            .then_some(page)
+            .ok_or_else(|| CallError::invalid("the items do not form a page"))
+    }
+}
+
+/// Returns the first `limit` items as a JSON array, and whether more follow. Moves `cursor` past them.
+///
+/// Equal items are ordered by the name of their region.
+pub(crate) fn merge(
+    pages: &[(Arc<str>, RegionPage<'_>)],
+    limit: usize,
+    cursor: &mut Cursor,
+) -> (String, bool) {
+    let mut used = vec![0; pages.len()];
+    let mut items = Vec::new();
+    while items.len() < limit {
+        let heads = pages.iter().enumerate().filter_map(|(at, (region, page))| {
+            let Position(order, token) = page.positions.get(used[at])?;
+            Some((order, region, token, at))
+        });
+        let Some((_, region, token, at)) = heads.min() else {
+            break;
+        };
+        items.push(with_region(pages[at].1.items[used[at]].get(), region));
+        cursor.set(region, token);
+        used[at] += 1;
+    }
+    let mut rests = pages.iter().zip(used);
+    let has_more =
+        rests.any(|((_, page), used)| used < page.items.len() || page.r#continue.is_some());
+    (format!("[{}]", items.join(",")), has_more)
+}
+
+/// Appends the field `region` to the text of a JSON object. Names of regions need no escaping.
+pub(crate) fn with_region(object: &str, region: &str) -> String {
+    with_field(object, "region", &format!("\"{region}\""))
+}
+
+/// Appends a field to the text of a JSON object. As the last one, it overrides a field of the same name.
+pub(crate) fn with_field(object: &str, name: &str, json: &str) -> String {
+    let open = object.strip_suffix('}').unwrap_or(object).trim_end();
+    let comma = if open == "{" { "" } else { "," };
+    format!("{open}{comma}\"{name}\":{json}}}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn page_of(keys: &BTreeSet<u8>, after: Option<&str>, limit: usize) -> String {
+        let first = after.map_or(0, |token| token.parse::<u8>().unwrap() + 1);
+        let page = || keys.range(first..).take(limit);
+        let items: Vec<_> = page()
+            .map(|key| json!({"key": key, "region": "forged"}))
+            .collect();
+        let positions: Vec<_> = page()
+            .map(|key| Position(format!("{key:02}"), key.to_string()))
+            .collect();
+        json!({"items": items, "positions": positions, "continue": keys.range(first..).nth(limit).map(|_| "more")}).to_string()
+    }
+
+    /// Reads all pages. Region 0 does not answer for the page with the number `outage`.
+    fn walk(regions: &[BTreeSet<u8>], limit: usize, outage: Option<usize>) -> Vec<(u64, String)> {
+        let (mut cursor, mut all) = (Cursor::default(), Vec::new());
+        for number in 0.. {
+            let is_away = outage == Some(number);
+            let answering = regions.iter().enumerate().skip(is_away.into());
+            let bodies: Vec<_> = answering
+                .map(|(at, keys)| {
+                    (
+                        at.to_string(),
+                        page_of(keys, cursor.get(&at.to_string()), limit),
+                    )
+                })
+                .collect();
+            let pages: Vec<_> = bodies
+                .iter()
+                .map(|(name, body)| {
+                    (
+                        name.as_str().into(),
+                        RegionPage::parse(body.as_bytes(), limit).unwrap(),
+                    )
+                })
+                .collect();
+            let (items, has_more) = merge(&pages, limit, &mut cursor);
+            for item in serde_json::from_str::<Vec<Value>>(&items).unwrap() {
+                all.push((
+                    item["key"].as_u64().unwrap(),
+                    item["region"].as_str().unwrap().to_owned(),
+                ));
+            }
+            // A client repeats an incomplete last page, and skips the items that it has.
+            if !has_more && !is_away {
+                break;
+            }
+            cursor = Cursor::parse(&cursor.to_string()).unwrap_or_default();
+        }
+        all
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn pages_hold_every_item_once(regions in vec(btree_set(0..20_u8, 0..12), 1..5), limit in 1..8_usize, outage in 0..4_usize) {
+            let mut expected = Vec::new();
+            for (at, keys) in regions.iter().enumerate() {
+                expected.extend(keys.iter().map(|key| (u64::from(*key), at.to_string())));
+            }
+            expected.sort();
+            prop_assert_eq!(&walk(&regions, limit, None), &expected);
+            let mut interrupted = walk(&regions, limit, Some(outage));
+            interrupted.sort();
+            prop_assert_eq!(interrupted, expected);
+        }
+    }
+
+    #[test]
+    fn a_page_cannot_move_another_region_or_continue_without_items() {
+        for body in [
+            r#"{"items": [{}], "positions": [["0", "a~other~b"]]}"#,
+            r#"{"items": [], "positions": [], "continue": "a"}"#,
+            r#"{"items": [1], "positions": [["0", "a"]]}"#,
+            r#"{"items": [], "positions": [["0", "a"]]}"#,
+        ] {
+            RegionPage::parse(body.as_bytes(), 1).unwrap_err();
+        }
+        assert_eq!(with_region("{ }", "eu"), r#"{"region":"eu"}"#);
+    }
+}

@@ -1,0 +1,121 @@
+//! Adds up the counts and the summaries of regions.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The maximum number of values of a key, and of problems, as in the answers of one cluster.
+const LISTED_MAX: usize = 50;
+/// The sum of the values that are not listed.
+const OTHERS: &str = "others";
+
+type Numbers = BTreeMap<String, u64>;
+
+fn add_numbers(sum: &mut Numbers, numbers: impl IntoIterator<Item = (String, u64)>) {
+    for (key, number) in numbers {
+        let sum = sum.entry(key).or_default();
+        *sum = sum.saturating_add(number);
+    }
+}
+
+/// The answer of `GET /agents/counts`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CountTotals {
+    total: u64,
+    by: BTreeMap<String, Numbers>,
+}
+
+impl CountTotals {
+    /// Adds up counts. A value that a region has counted among its `others` stays there.
+    pub(crate) fn sum(parts: impl Iterator<Item = Self>) -> Self {
+        let mut sum = Self::default();
+        for part in parts {
+            sum.total = sum.total.saturating_add(part.total);
+            for (key, numbers) in part.by {
+                add_numbers(sum.by.entry(key).or_default(), numbers);
+            }
+        }
+        for numbers in sum.by.values_mut() {
+            let mut ranked: Vec<_> = std::mem::take(numbers).into_iter().collect();
+            ranked.sort_by_key(|(value, number)| (value == OTHERS, Reverse(*number)));
+            for (value, _) in ranked.iter_mut().skip(LISTED_MAX) {
+                OTHERS.clone_into(value);
+            }
+            add_numbers(numbers, ranked);
+        }
+        sum
+    }
+}
+
+/// The answer of `GET /summary`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SummaryTotals {
+    agents: Numbers,
+    config: Numbers,
+    rollouts: Numbers,
+    cluster: Map<String, Value>,
+    attention: Vec<Map<String, Value>>,
+    trend: Vec<Value>,
+}
+
+impl SummaryTotals {
+    /// Adds up summaries. `cluster` is that of the first one. Several have no trend, because their times differ.
+    pub(crate) fn sum(parts: impl Iterator<Item = (impl AsRef<str>, Self)>) -> Self {
+        let mut sum = Self::default();
+        for (at, (region, part)) in parts.enumerate() {
+            add_numbers(&mut sum.agents, part.agents);
+            add_numbers(&mut sum.config, part.config);
+            add_numbers(&mut sum.rollouts, part.rollouts);
+            for mut concern in part.attention.into_iter().take(LISTED_MAX) {
+                concern.insert("region".to_owned(), region.as_ref().into());
+                sum.attention.push(concern);
+            }
+            if at == 0 {
+                (sum.cluster, sum.trend) = (part.cluster, part.trend);
+            } else {
+                sum.trend.clear();
+            }
+        }
+        // Problems of a whole cluster have no agents, and come first.
+        sum.attention.sort_by_key(|concern| {
+            let agents = concern
+                .get("agents")
+                .and_then(Value::as_u64)
+                .filter(|agents| *agents > 0);
+            (
+                concern
+                    .get("severity")
+                    .is_none_or(|severity| severity != "error"),
+                agents.map(Reverse),
+            )
+        });
+        sum.attention.truncate(LISTED_MAX);
+        sum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rarest_values_become_others() {
+        let part = |values: std::ops::Range<u64>| {
+            let numbers = values
+                .map(|value| (value.to_string(), value))
+                .chain([(OTHERS.to_owned(), 100)]);
+            CountTotals {
+                total: u64::MAX,
+                by: [("site".to_owned(), numbers.collect())].into(),
+            }
+        };
+        let sum = CountTotals::sum([part(1..41), part(30..53)].into_iter());
+        let sites = &sum.by["site"];
+        assert_eq!(
+            (sum.total, sites.len(), sites["30"], sites[OTHERS]),
+            (u64::MAX, 51, 60, 203)
+        );
+    }
+}

@@ -1,0 +1,134 @@
+//! The calls that exist only between regions.
+//!
+//! Unknown fields are ignored, so that versions can differ. The exceptions are queries and the plans of rollouts, whose
+//! meaning would change: clients may send a new parameter by default only one minor version after it was added.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::records::{Grant, Roster};
+use hex::FromHex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::CallError;
+
+/// `POST` accepts an invitation, with the key of its token.
+pub(crate) const ACCEPT_PATH: &str = "/region/v1/accept";
+/// `POST` exchanges rosters, and `DELETE` gives up the invitation.
+pub(crate) const CONTACT_PATH: &str = "/region/v1/contact";
+/// `POST` starts a rollout, or stores the version for it.
+pub(crate) const ROLLOUT_PATH: &str = "/region/v1/rollouts";
+
+/// The header with the name of the calling cluster. Its invitation must list the key of the connection.
+pub(crate) const REGION_HEADER: &str = "ampora-region";
+/// The header with the percent-encoded name of the operator who makes a change.
+pub(crate) const OPERATOR_HEADER: &str = "ampora-operator";
+
+/// The maximum size of an [`Acceptance`], a [`Contact`] or a [`WireRoster`].
+pub(crate) const MESSAGE_BYTES_MAX: usize = 32 * 1024;
+
+/// A [`Roster`] as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireRoster {
+    cluster_id: String,
+    index: u64,
+    keys: Vec<String>,
+    addresses: Vec<Arc<str>>,
+}
+
+impl From<Roster> for WireRoster {
+    fn from(roster: Roster) -> Self {
+        Self {
+            cluster_id: format!("{:032x}", roster.lineage),
+            index: roster.index,
+            keys: roster.keys.iter().map(hex::encode).collect(),
+            addresses: roster.addresses,
+        }
+    }
+}
+
+impl WireRoster {
+    /// Returns `None` if the roster is malformed or exceeds a limit.
+    pub(crate) fn read(&self) -> Option<Roster> {
+        let roster = Roster {
+            lineage: u128::from_str_radix(&self.cluster_id, 16).ok()?,
+            index: self.index,
+            keys: self
+                .keys
+                .iter()
+                .map(FromHex::from_hex)
+                .collect::<Result<_, _>>()
+                .ok()?,
+            addresses: self.addresses.clone(),
+        };
+        roster.is_valid().then_some(roster)
+    }
+}
+
+/// The request that accepts an invitation.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Acceptance {
+    /// The name under which the caller adds the inviting cluster.
+    pub(crate) region: Arc<str>,
+    /// The name of the caller, if it has one.
+    pub(crate) invited: Option<Arc<str>>,
+    pub(crate) roster: WireRoster,
+}
+
+/// The answer to an acceptance and to every contact.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Contact {
+    /// The name of the caller.
+    pub(crate) invited: Arc<str>,
+    pub(crate) grant: Grant,
+    pub(crate) roster: WireRoster,
+    pub(crate) version: String,
+    pub(crate) summary: RegionSummary,
+}
+
+impl Contact {
+    /// Returns the roster, which must belong to the cluster with this lineage.
+    pub(crate) fn roster_of(&self, lineage: u128) -> Result<Roster, CallError> {
+        let roster = self
+            .roster
+            .read()
+            .filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
+        roster.ok_or_else(|| CallError::invalid("it lacks the keys and addresses of this region"))
+    }
+}
+
+/// The main numbers of the summary of a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RegionSummary {
+    /// The total, and the numbers by state.
+    agents: BTreeMap<String, u64>,
+    /// The numbers of running and paused rollouts.
+    rollouts: BTreeMap<String, u64>,
+    pub(crate) cluster: RegionNodes,
+}
+
+/// The nodes of a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RegionNodes {
+    pub(crate) quorum: bool,
+    pub(crate) nodes: u64,
+    live: u64,
+}
+
+/// A rollout for another region.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ExportedRollout<T> {
+    /// The body of `POST /rollouts`.
+    pub(crate) rollout: T,
+    /// The hash of the version.
+    pub(crate) hash: String,
+    /// The canonical bytes of the version in base64. With them, the call stores the version and starts nothing.
+    pub(crate) files: Option<String>,
+}
+
+/// Parses the answer of a region.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
+    serde_json::from_slice(body).map_err(CallError::invalid)
+}

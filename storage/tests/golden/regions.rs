@@ -1,0 +1,101 @@
+//! Samples of the connections to other clusters.
+
+use std::sync::Arc;
+
+use ampora_raft::ids::RolloutId;
+use ampora_raft::outcome::{Outcome, RegionRejection};
+use ampora_raft::proposal::{
+    ChangeRegion, Proposal, RegionStep, Rendered, RolloutCommand, StartRollout,
+};
+use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
+use ampora_raft::rows::{IdempotencyRow, Row};
+
+fn roster() -> Roster {
+    Roster {
+        lineage: u128::MAX - 1,
+        index: 300,
+        keys: vec![[1; 32], [2; 32]],
+        addresses: vec!["eu:4322".into()],
+    }
+}
+
+fn region() -> Region {
+    Region {
+        grant: Grant::Read,
+        roster: roster(),
+    }
+}
+
+fn invitation(roster: Option<Roster>) -> Invitation {
+    Invitation {
+        hash: [3; 32],
+        expires_ms: 301,
+        grant: Grant::Rollouts,
+        selector: Some("env=dev".into()),
+        max_affected: Some(302),
+        rollouts: [RolloutId(304)].into(),
+        roster,
+    }
+}
+
+pub(crate) fn proposals() -> [Proposal; 10] {
+    let steps = [
+        RegionStep::Invite(invitation(None)),
+        RegionStep::Accept([3; 32], roster()),
+        RegionStep::Revoke,
+        RegionStep::Add(region()),
+        RegionStep::Remove,
+        RegionStep::UpdateRegion(roster()),
+        RegionStep::UpdateInvited(roster()),
+        RegionStep::SendVersion("edge".into(), 303),
+        RegionStep::StartRollout(Box::new(StartRollout {
+            group: "prod".into(),
+            configuration: "eu.edge".into(),
+            version: Some(1),
+            rendered: Rendered::default(),
+            held_until_ms: None,
+            plan: None,
+            replaces: None,
+        })),
+        RegionStep::SteerRollout(RolloutId(304), RolloutCommand::Pause),
+    ];
+    steps.map(|step| {
+        Proposal::ChangeRegion(Box::new(ChangeRegion {
+            name: "eu".into(),
+            own_name: Some("us".into()),
+            step,
+        }))
+    })
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    let rejections = [
+        RegionRejection::UnknownRegion("eu".into()),
+        RegionRejection::UnknownInvitation("eu".into()),
+        RegionRejection::NameTaken("eu".into()),
+        RegionRejection::SameName("eu".into()),
+        RegionRejection::OtherName {
+            name: "eu".into(),
+            wanted: "us".into(),
+        },
+        RegionRejection::OwnCluster,
+        RegionRejection::InvitationExpired,
+        RegionRejection::InvitationUsed,
+        RegionRejection::ForeignRollout(RolloutId(304)),
+    ];
+    let mut rows = vec![Row::Regions(Arc::new(Regions {
+        name: Some("us".into()),
+        added: [("eu".into(), region())].into(),
+        invitations: [("ap".into(), invitation(Some(roster())))].into(),
+    }))];
+    rows.extend(rejections.map(|rejection| {
+        let outcome = Outcome::Rejected(rejection.into());
+        Row::Idempotency(Arc::new(IdempotencyRow {
+            digest: [4; 32],
+            outcome,
+            index: 5,
+            at_ms: 6,
+        }))
+    }));
+    rows
+}

@@ -1,0 +1,161 @@
+//! Calls every route with the key of an invited cluster, without the checks of that cluster's own API.
+
+use std::sync::Arc;
+
+use ampora::cluster::peer::NodeKey;
+use ampora::cluster::token::DecodedJoinToken;
+use ampora::regions::{CallError, Link};
+use ampora_raft::records::Roster;
+use tokio::runtime::Runtime;
+
+use super::*;
+
+const READABLE: [&str; 13] = [
+    "/agents",
+    "/agents/counts",
+    "/agents/suggestions",
+    "/agents/{uid}",
+    "/agents/{uid}/components",
+    "/agents/{uid}/effective-config",
+    "/agents/{uid}/health",
+    "/events",
+    "/groups",
+    "/groups/{name}",
+    "/rollouts",
+    "/rollouts/{id}",
+    "/summary",
+];
+
+/// A cluster that sends whatever it likes, even with an admin token of the host.
+struct Intruder<'a> {
+    host: &'a Cluster,
+    runtime: &'a Runtime,
+    name: &'static str,
+    link: Link,
+}
+
+impl<'a> Intruder<'a> {
+    /// Accepts an invitation. Returns the holder of its token and the node that it has registered.
+    fn invited(host: &'a Cluster, runtime: &'a Runtime, name: &'static str) -> [Self; 2] {
+        let token = DecodedJoinToken::decode_invitation(&invite(
+            host,
+            &json!({"name": name, "grant": name}),
+        ))
+        .unwrap();
+        let own = NodeKey::from_join_secret(&ampora::entropy::bytes()).unwrap();
+        let roster = json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(own.key_hash())], "addresses": []});
+        let both = [token.key().unwrap(), own].map(|key| {
+            let roster = Roster {
+                lineage: token.cluster,
+                index: 0,
+                keys: token.keys.clone(),
+                addresses: token.addresses.clone(),
+            };
+            Self {
+                host,
+                runtime,
+                name,
+                link: Link::new("eu".into(), Arc::new(key), roster),
+            }
+        });
+        assert_eq!(
+            both[0].call(
+                "post",
+                "/region/v1/accept",
+                &json!({"region": "eu", "roster": roster})
+            ),
+            "ok"
+        );
+        both
+    }
+
+    /// Returns `ok` or the code of the refusal.
+    fn call(&self, method: &str, path: &str, body: &Value) -> String {
+        let request = http::Request::builder()
+            .method(&*method.to_uppercase())
+            .uri(format!("https://localhost{path}"))
+            .header("ampora-region", self.name)
+            .header("ampora-operator", "eve")
+            .header(
+                "authorization",
+                format!("Bearer {}", self.host.node(1).token),
+            )
+            .header("content-type", "application/json");
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        match self
+            .runtime
+            .block_on(self.link.call(request.body(body.into()).unwrap(), SOON, 0))
+        {
+            Ok(_) | Err(CallError::TooLarge(_)) => "ok".to_owned(),
+            Err(CallError::Refused { code, .. }) => code,
+            Err(CallError::KeyRefused) => "unauthenticated".to_owned(),
+            Err(error) => panic!("{method} {path}: {error}"),
+        }
+    }
+}
+
+#[test]
+fn every_route_is_denied_unless_the_grant_lists_it() {
+    let (eu, runtime) = (Cluster::of_one(), Runtime::new().unwrap());
+    let uid = agents(&eu, &["edge"])[0].uid.to_string();
+    eu.assign(1, "edge", "a: 1");
+    let rollout = column(&eu.get(1, "/rollouts"), "/id").remove(0);
+    let [holder, mut reader] = Intruder::invited(&eu, &runtime, "read");
+    let [_, writer] = Intruder::invited(&eu, &runtime, "rollouts");
+    let document = eu.get(1, "/openapi.json");
+    let paths = document["paths"].as_object().unwrap();
+    assert!(paths.len() > 50);
+    for (route, operations) in paths {
+        let path = route
+            .replace("{uid}", &uid)
+            .replace("{id}", &rollout)
+            .replace("{name}", "edge")
+            .replace(['{', '}'], "");
+        for method in operations.as_object().unwrap().keys() {
+            let codes =
+                [&holder, &reader, &writer].map(|caller| caller.call(method, &path, &Value::Null));
+            let expected = match (&**method, route.trim_start_matches("/api/v1")) {
+                ("get", "/agents/{uid}/components") => ["not_reported"; 2],
+                ("get", route) if READABLE.contains(&route) => ["ok"; 2],
+                ("get", _) => ["region_forbidden"; 2],
+                _ => ["region_read_only", "region_forbidden"],
+            };
+            assert_eq!(
+                codes,
+                ["unauthenticated", expected[0], expected[1]],
+                "{method} {route}"
+            );
+        }
+    }
+    assert_eq!(
+        reader.call("post", "/region/v1/rollouts", &Value::Null),
+        "region_read_only"
+    );
+    assert_eq!(
+        writer.call("get", "/api/v1/agents?region=*", &Value::Null),
+        "region_forbidden"
+    );
+    assert_eq!(
+        writer.call("get", "/api/v1/agents?filter=password%3D~a*", &Value::Null),
+        "forbidden"
+    );
+    let restored =
+        json!({"cluster_id": "8", "index": 2, "keys": ["0".repeat(64)], "addresses": []});
+    assert_eq!(
+        reader.call("post", "/region/v1/contact", &restored),
+        "unauthenticated"
+    );
+    assert_eq!(
+        column(&eu.get(1, "/audit?actor=eve@read"), "/action"),
+        ["region.accept"]
+    );
+    reader.name = "rollouts";
+    assert_eq!(
+        reader.call("get", "/api/v1/agents", &Value::Null),
+        "unauthenticated"
+    );
+}

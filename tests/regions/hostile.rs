@@ -1,0 +1,170 @@
+//! A region of a later version, which also sends answers that no version should.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ampora::cluster::peer::{
+    KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys,
+};
+use ampora::cluster::token::DecodedJoinToken;
+use ampora::config::Secret;
+use ampora::net::{HttpLimits, HttpVersion, serve_http};
+use ampora::tasks::Tasks;
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+
+use super::*;
+use crate::peer::node::TestHandler;
+
+/// Accepts any key. The parameter `text` of a request chooses the answer.
+struct Hostile {
+    contact: String,
+}
+
+impl RegionHandler for Hostile {
+    fn trusts(&self, _: &KeyHash) -> bool {
+        true
+    }
+
+    fn serve(&self, stream: RegionStream, _: KeyHash, _: SocketAddr) -> BoxFuture<'static, ()> {
+        let contact = self.contact.clone();
+        let limits = HttpLimits {
+            head_timeout: SOON,
+            head_bytes: 8192,
+            idle_timeout: SOON,
+            write_timeout: SOON,
+            listener: "test",
+        };
+        let handler = move |request| answer(request, contact.clone());
+        Box::pin(async move {
+            drop(serve_http(stream, HttpVersion::Http2, handler, limits, &Tasks::new()).await)
+        })
+    }
+}
+
+async fn answer(request: Request<Incoming>, contact: String) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    drop(body.collect().await);
+    let page =
+        r#"{"items": [{"name": "g", "new": "field"}], "positions": [["67", "t"]], "new": 1}"#;
+    let chunks = |chunk: Bytes, times| stream::repeat(Ok::<_, Infallible>(chunk)).take(times);
+    let gigabyte = || Body::from_stream(chunks(vec![b' '; 1 << 16].into(), 1 << 14));
+    let response = Response::builder();
+    let response = match head
+        .uri
+        .query()
+        .and_then(|query| query.split("text=").nth(1))
+    {
+        None => response.body(contact.into()),
+        Some("short") => response
+            .header("content-length", 500)
+            .body(Body::from_stream(chunks(page.into(), 1))),
+        Some("long") => response
+            .header("content-length", 5)
+            .body(Body::from_stream(chunks(page.into(), 1))),
+        Some("declared") => response.header("content-length", 1 << 30).body(gigabyte()),
+        Some("undeclared") => response.body(gigabyte()),
+        Some("redirect") => response
+            .status(307)
+            .header("location", "/api/v1/groups?text=valid")
+            .body(Body::empty()),
+        Some("endless") => response.body(Body::from_stream(
+            chunks(page.into(), 1).chain(stream::pending()),
+        )),
+        Some("garbage") => response.body("<html>".into()),
+        Some(_) => response.body(page.into()),
+    };
+    response.unwrap()
+}
+
+#[test]
+fn answers_of_a_region_are_bounded_and_refused_with_the_reason() {
+    let (us, runtime) = (Cluster::of_one(), tokio::runtime::Runtime::new().unwrap());
+    let (key, trust, tasks) = (
+        NodeKey::from_join_secret(&[1; 32]).unwrap(),
+        TrustedKeys::new(),
+        Tasks::new(),
+    );
+    let opening = PeerListener::open(
+        ([127, 0, 0, 1], 0).into(),
+        &key,
+        trust.clone(),
+        Arc::new(TestHandler),
+        &tasks,
+    );
+    let address = runtime.block_on(opening).unwrap().to_string();
+    let contact = json!({
+        "invited": "us", "grant": "read", "version": "0.3.0", "new": 1,
+        "roster": {"cluster_id": "7", "index": 1, "keys": [hex::encode(key.key_hash())], "addresses": [address], "new": 1},
+        "summary": {"agents": {}, "rollouts": {}, "cluster": {"quorum": true, "nodes": 1, "live": 1}, "new": 1},
+    });
+    let handler: Arc<dyn RegionHandler> = Arc::new(Hostile {
+        contact: contact.to_string(),
+    });
+    trust.set_region_handler(&handler);
+    let token = |key| {
+        DecodedJoinToken {
+            cluster: 7,
+            addresses: vec![address.as_str().into()],
+            keys: vec![key],
+            secret: Secret::new([2; 32]),
+        }
+        .encode_invitation()
+    };
+    let foreign = json!({"name": "eu", "token": token([0; 32])});
+    assert_refused(
+        us.post(1, "/regions", &foreign),
+        "region_unreachable",
+        "has an unknown key",
+    );
+    assert_eq!(add(&us, "eu", &token(key.key_hash())).1["version"], "0.3.0");
+    bad_answers_are_left_out(&us);
+}
+
+fn bad_answers_are_left_out(us: &Cluster) {
+    us.until(
+        1,
+        "/agents/counts?region=eu&text=undeclared",
+        "the limit",
+        |counts| (counts["incomplete"][0]["reason"] == "its answer exceeds 512 KiB").then_some(()),
+    );
+    for (text, reason) in [
+        ("short", "wrong length"),
+        ("long", "wrong length"),
+        ("declared", "exceeds 8192 KiB"),
+        ("redirect", "redirects are not followed"),
+        ("endless", "no complete answer within 2 s"),
+        ("garbage", "not valid"),
+    ] {
+        us.put(1, text);
+        us.until(
+            1,
+            &format!("/groups?region=*&text={text}"),
+            reason,
+            |list| {
+                assert_eq!(column(list, "/region"), ["us"]);
+                list["incomplete"][0]["reason"]
+                    .as_str()
+                    .unwrap()
+                    .contains(reason)
+                    .then_some(())
+            },
+        );
+    }
+    assert_eq!(
+        column(&get(us, "/groups?region=eu&text=valid").1, "/new"),
+        ["field"]
+    );
+    assert!(
+        us.metric(
+            1,
+            "ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}"
+        ) >= 5.0
+    );
+}

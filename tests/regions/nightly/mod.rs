@@ -1,0 +1,4 @@
+//! Tests with three clusters.
+
+mod connecting;
+mod view;

@@ -1,0 +1,174 @@
+//! Merged lists, counts and events of three clusters that know each other in a circle.
+
+use crate::cluster::events::Events;
+use crate::regions::*;
+
+/// Reads all pages, two items at a time. Returns a field of each item with its region.
+fn walk(cluster: &Cluster, path: &str, pointer: &str) -> Vec<String> {
+    let (mut all, mut rest) = (Vec::new(), String::new());
+    loop {
+        let (_, page) = get(cluster, &format!("{path}&limit=2{rest}"));
+        all.extend(
+            column(&page, pointer)
+                .iter()
+                .zip(column(&page, "/region"))
+                .map(|(value, region)| format!("{value}@{region}")),
+        );
+        let Some(token) = page["continue"].as_str() else {
+            return all;
+        };
+        assert!(all.len() < 20, "{all:?}");
+        rest = format!("&continue={token}");
+    }
+}
+
+#[test]
+fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
+    let (mut eu, us, ap) = (
+        Cluster::one_with(&[&format!(
+            "peer.listen=127.0.0.1:{}",
+            crate::support::free_port()
+        )]),
+        Cluster::of_one(),
+        Cluster::of_one(),
+    );
+    connect(&eu, "eu", &us, &json!({"name": "us"}));
+    connect(&us, "us", &ap, &json!({"name": "ap"}));
+    connect(&ap, "ap", &eu, &json!({"name": "eu"}));
+    let connected = [
+        agents(&eu, &["a", "ab", "c"]),
+        agents(&us, &["aa", "b"]),
+        agents(&ap, &["z"]),
+    ];
+    for cluster in [&us, &eu] {
+        cluster.put(1, "idle");
+        cluster.assign(1, "edge", "a: 1");
+    }
+    eu.change(
+        1,
+        Method::PUT,
+        "/groups/idle",
+        &json!({"variables": {"password": "hunter2"}}),
+    );
+    let shown = [&eu, &us].map(|from| {
+        get(from, "/groups/idle?region=eu")
+            .1
+            .to_string()
+            .contains("hunter2")
+    });
+    assert_eq!(shown, [true, false]);
+    lists_are_merged(&us);
+    let uid = connected[0][0].uid;
+    assert_eq!(
+        get(&us, &format!("/agents/{uid}?region=*")).1["region"],
+        "eu"
+    );
+    assert_eq!(
+        get(&us, &format!("/agents/{uid}/effective-config?region=eu")).1["redacted"],
+        true
+    );
+    assert_refused(
+        get(
+            &us,
+            &format!("/agents/{uid}/effective-config?region=eu&raw=true"),
+        ),
+        "forbidden",
+        "eu: ",
+    );
+    assert_refused(
+        get(&ap, &format!("/agents/{uid}?region=*")),
+        "agent_not_found",
+        "no region",
+    );
+    prints(&us, "agents list --region all", &format!("eu       {uid}"));
+    prints(&us, "status --region eu", "3 total");
+    prints(
+        &us,
+        "groups delete idle --region eu",
+        "not a parameter of this call",
+    );
+    events_are_merged_and_resumed(&eu, &us);
+
+    an_outage_is_named(&mut eu, &us);
+}
+
+fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
+    let mut events = Events::open(us.node(1), &us.node(1).token, "group.*&region=*", "");
+    eu.kill(1);
+    let groups = us.get(1, "/groups?region=*");
+    assert_eq!(column(&groups, "/region"), ["us"; 3]);
+    assert_eq!(groups["incomplete"][0]["region"], "eu");
+    assert!(
+        us.fails(1, &["groups", "list", "--region", "eu"])
+            .contains("eu has been unreachable since")
+    );
+    events.skip_to("\"state\":\"unreachable\"");
+    assert_eq!(
+        us.get(1, "/summary?region=*")["incomplete"][0]["since"],
+        us.get(1, "/regions")["items"][0]["since"]
+    );
+    eu.start_again(1);
+    events.skip_to("\"state\":\"reachable\"");
+    eventually("the metric", SOON, || {
+        (us.metric(1, "ampora_region_reachable{region=\"eu\"}") == 1.0).then_some(())
+    });
+}
+
+fn lists_are_merged(us: &Cluster) {
+    let mut sorted = ["a@eu", "aa@us", "ab@eu", "b@us", "c@eu"];
+    assert_eq!(
+        walk(us, "/agents?region=*&sort=conf", "/labels/conf"),
+        sorted
+    );
+    sorted.reverse();
+    assert_eq!(
+        walk(
+            us,
+            "/agents?region=*&sort=-conf&fields=row&labels=conf",
+            "/labels/conf"
+        ),
+        sorted
+    );
+    assert_eq!(
+        walk(us, "/agents?region=us&sort=conf", "/labels/conf"),
+        ["aa@us", "b@us"]
+    );
+    assert_eq!(
+        walk(us, "/groups?region=*", "/name"),
+        ["edge@eu", "edge@us", "idle@eu", "idle@us"]
+    );
+    assert_eq!(
+        walk(us, "/rollouts?region=*", "/group"),
+        ["edge@eu", "edge@us"]
+    );
+    assert_eq!(get(us, "/agents/counts?region=*&by=name").1["total"], 5);
+    assert_eq!(get(us, "/summary?region=*").1["agents"]["total"], 5);
+    let (_, first) = get(us, "/agents?region=*&limit=1");
+    assert_eq!(first["total"], 5);
+    let other = format!(
+        "/agents?region=eu&continue={}",
+        first["continue"].as_str().unwrap()
+    );
+    assert_refused(get(us, &other), "continue_invalid", "other filters");
+    assert_refused(
+        get(us, "/agents?region=eu&filter=("),
+        "invalid_selector",
+        "eu: ",
+    );
+}
+
+fn events_are_merged_and_resumed(eu: &Cluster, us: &Cluster) {
+    let open =
+        |last_id: &str| Events::open(us.node(1), &us.node(1).token, "group.*&region=*", last_id);
+    // The names in an id are sorted, so this is the first id with both positions.
+    let mut events = open("");
+    let line =
+        std::iter::repeat_with(|| events.skip_to("id: eu~")).find(|line| line.contains("~us~"));
+    let last_id = line.unwrap().replace("id: ", "");
+    drop(events);
+    eu.put(1, "missed");
+    us.put(1, "missed");
+    open(&last_id).expect(
+        &["eu", "us"].map(|region| ("group.changed", json!({"name": "missed", "region": region}))),
+    );
+}
