@@ -2,6 +2,7 @@ import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { is, printFilter } from '~/filter/terms'
 import { listRows } from './agents'
 import { unwrap, api } from './client'
+import { SCOPE } from './scope'
 import type { AgentRow } from './types'
 
 export interface Findings {
@@ -20,13 +21,13 @@ export const searchQuery = (text: string) =>
       const filter = printFilter([is('text', text)])
       const [agents, configurations, groups] = await Promise.all([
         listRows({ filter, limit: SHOWN }, signal),
-        unwrap(api.GET('/api/v1/configurations', named)),
+        SCOPE ? { items: [] } : unwrap(api.GET('/api/v1/configurations', named)),
         unwrap(api.GET('/api/v1/groups', named)),
       ])
       return {
         agents: agents.items,
         configurations: configurations.items.map(({ name }) => name),
-        groups: groups.items.map(({ name }) => name),
+        groups: [...new Set(groups.items.map(({ name }) => name))],
       }
     },
     enabled: text.length > 0,

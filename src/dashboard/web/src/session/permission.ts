@@ -1,4 +1,6 @@
 import { useQuery } from '@tanstack/react-query'
+import { regionsQuery } from '~/api/regions'
+import { IS_ALL, SCOPE } from '~/api/scope'
 import { sessionQuery } from '~/api/session'
 import { summaryQuery } from '~/api/summary'
 import type { Session } from '~/api/types'
@@ -21,9 +23,14 @@ export const useIsAtLeast = (role: Role) => {
 }
 
 /** Returns the reason why an action that needs this role is unavailable, if it is. */
-export function useDisabledReason(role: Role): string | undefined {
+export function useDisabledReason(role: Role, steersRollout = false): string | undefined {
   const session = useQuery(sessionQuery).data
   const quorum = useQuery({ ...summaryQuery, enabled: Boolean(session) }).data?.cluster.quorum
+  const regions = useQuery({ ...regionsQuery, enabled: Boolean(session && SCOPE) }).data
+  if (IS_ALL) return 'Changes are made in one cluster at a time. Choose one first.'
+  if (SCOPE && !steersRollout) return `This is possible only in the dashboard of ${SCOPE}.`
+  if (regions?.items.find(({ name }) => name === SCOPE)?.grant === 'read')
+    return `${SCOPE} allows this cluster only to read.`
   if (session?.read_only)
     return 'This session began without a quorum and can only read. Sign in again when the cluster has a leader.'
   if (session && ROLES[session.role].rank < ROLES[role].rank)

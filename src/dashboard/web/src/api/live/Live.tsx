@@ -1,5 +1,6 @@
 import { useQueryClient } from '@tanstack/react-query'
 import { createContext, use, useCallback, useEffect, useMemo, useRef, useState, type ReactNode } from 'react'
+import { SCOPE } from '../scope'
 import { Refresher } from './apply'
 import { connectLive, type Connection } from './connect'
 import type { StreamState } from './protocol'
@@ -26,9 +27,9 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
     const opened = connectLive({ events: (events) => refresher.apply(events), state: setState })
     connection.current = opened
     opened.restart()
-    opened.watch(wanted.current)
+    opened.watch(wanted.current, Boolean(SCOPE))
     // A hidden tab needs no agent events. A tab restored from the back-forward cache must register again.
-    const updateWatch = () => opened.watch(document.hidden ? [] : wanted.current)
+    const updateWatch = () => opened.watch(document.hidden ? [] : wanted.current, Boolean(SCOPE))
     addEventListener('pageshow', updateWatch)
     document.addEventListener('visibilitychange', updateWatch)
     return () => {
@@ -55,7 +56,7 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
 
   const watch = useCallback((uids: string[]) => {
     wanted.current = uids
-    connection.current?.watch(uids)
+    connection.current?.watch(uids, Boolean(SCOPE))
   }, [])
   const value = useMemo(() => ({ state, watch }), [state, watch])
   return <LiveContext value={value}>{children}</LiveContext>

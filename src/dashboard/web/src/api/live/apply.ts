@@ -1,5 +1,7 @@
 /** Applies events to queries: agent rows are updated in place, and other data is refetched. */
 import type { QueryClient, QueryKey } from '@tanstack/react-query'
+import { regionsQuery } from '../regions'
+import { IS_ALL, SCOPE } from '../scope'
 import type { AgentRow } from '../types'
 import type { LiveEvent } from './protocol'
 
@@ -8,6 +10,7 @@ const INVALIDATED_BY: Record<string, QueryKey[]> = {
   configuration: [['configurations'], ['activity']],
   group: [['groups'], ['agents'], ['configurations', 'list'], ['activity']],
   watch: [['agents']],
+  region: [SCOPE ? [] : ['regions']],
   rollout: [['rollouts'], ['groups'], ['activity']],
   dispatch: [['dispatches'], ['activity']],
   node: [['cluster'], ['activity']],
@@ -29,7 +32,7 @@ interface Rows {
 function changeRows(client: QueryClient, rows: Map<string, AgentRow>) {
   const changed = (old: AgentRow) => {
     const row = rows.get(old.instance_uid)
-    return row ? { ...old, ...row, labels: old.labels } : old
+    return row && (!IS_ALL || row.region === old.region) ? { ...old, ...row, labels: old.labels } : old
   }
   client.setQueriesData<Rows>({ queryKey: ['agents', 'page'] }, (page) =>
     page?.items.some((old) => rows.has(old.instance_uid)) ? { ...page, items: page.items.map(changed) } : undefined,
@@ -44,8 +47,12 @@ export class Refresher {
 
   apply(events: LiveEvent[]) {
     const rows = new Map<string, AgentRow>()
+    const own = this.client.getQueryData(regionsQuery.queryKey)?.cluster
     for (const { kind, object } of events) {
       const topic = kind.split('.')[0] ?? ''
+      // The tabs share one stream, which may span more clusters than this tab shows.
+      const isShown = IS_ALL || (object.region ?? own) === (SCOPE ?? own)
+      if (!isShown && topic !== 'region' && kind !== 'resync') continue
       if (kind === 'resync') this.refresh([])
       else if (topic !== 'agent') for (const key of INVALIDATED_BY[topic] ?? []) this.refresh(key)
       else {

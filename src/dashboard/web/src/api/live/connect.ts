@@ -5,7 +5,7 @@ import { EventStream, type Sink } from './stream'
 const ALIVE_MS = 30_000
 
 export interface Connection {
-  watch: (uids: string[]) => void
+  watch: (uids: string[], spansRegions: boolean) => void
   restart: () => void
   close: () => void
 }
@@ -21,7 +21,7 @@ function throughWorker(sink: Sink): Connection {
   const disconnect = () => post({ type: 'disconnect' })
   addEventListener('pagehide', disconnect)
   return {
-    watch: (uids) => post({ type: 'watch', uids }),
+    watch: (uids, spansRegions) => post({ type: 'watch', uids, spansRegions }),
     restart: () => post({ type: 'restart' }),
     close: () => {
       clearInterval(alive)

@@ -11,8 +11,8 @@ export interface LiveEvent {
 export type StreamState = 'connecting' | 'open' | 'lost'
 
 export type ToStream =
-  /** The agents that this tab displays and needs events for. */
-  | { type: 'watch'; uids: string[] }
+  /** The agents that this tab displays and needs events for, and whether it shows other clusters. */
+  | { type: 'watch'; uids: string[]; spansRegions: boolean }
   /** A heartbeat, by which the worker detects closed tabs. */
   | { type: 'alive' }
   /** A user signed in. */
@@ -31,6 +31,7 @@ export const COMMON_KINDS = [
   'dispatch.changed',
   'node.changed',
   'leader.changed',
+  'region.changed',
   'summary.changed',
   'resync',
 ]

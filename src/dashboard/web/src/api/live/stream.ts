@@ -24,6 +24,9 @@ export class EventStream {
   /** The agents that the present connection was opened for. */
   private openedFor = ''
   private lastId = ''
+  /** Whether a tab needs the events of other clusters, and whether the present connection has them. */
+  private spansRegions = false
+  private hasRegions = false
   private failures = 0
   private openedAt = -REOPEN_MS
   private readonly waiting = new Map<string, LiveEvent>()
@@ -36,11 +39,13 @@ export class EventStream {
   ) {}
 
   /** Replaces the set of watched agents. */
-  watch(uids: string[]) {
+  watch(uids: string[], spansRegions = false) {
+    this.spansRegions = spansRegions
     this.uids = [...new Set(uids)].sort().slice(0, UIDS_MAX)
     // A pending retry will use the new set of agents.
     if (this.failures > 0) return
-    if (this.source && this.uids.join() === this.openedFor) clearTimeout(this.reopening)
+    if (this.source && this.uids.join() === this.openedFor && spansRegions === this.hasRegions)
+      clearTimeout(this.reopening)
     else this.reopenIn(Math.max(0, this.openedAt + REOPEN_MS - Date.now()))
   }
 
@@ -72,6 +77,10 @@ export class EventStream {
     const kinds = this.uids.length ? [...AGENT_KINDS, ...COMMON_KINDS] : COMMON_KINDS
     const query = new URLSearchParams({ kinds: kinds.join() })
     if (this.uids.length) query.set('uids', this.openedFor)
+    if (this.spansRegions) query.set('region', '*')
+    // The ids of a merged stream have another form.
+    if (this.spansRegions !== this.hasRegions) this.lastId = ''
+    this.hasRegions = this.spansRegions
     if (this.lastId) query.set('after', this.lastId)
     const source = this.connect(`/api/v1/events?${query}`)
     this.source = source
@@ -105,7 +114,7 @@ export class EventStream {
       this.waiting.clear()
       this.waiting.set('resync', { ...event, kind: 'resync' })
     } else if (!this.waiting.has('resync')) {
-      this.waiting.set(`${event.kind.split('.')[0]} ${idOf(event)}`, event)
+      this.waiting.set(`${event.kind.split('.')[0]} ${event.object.region} ${idOf(event)}`, event)
     }
     this.flushing ??= setTimeout(() => this.flush(), FLUSH_MS)
   }

@@ -7,6 +7,7 @@ const TAB_TIMEOUT_MS = 180_000
 
 interface Tab {
   uids: string[]
+  spansRegions: boolean
   lastSeenAt: number
 }
 
@@ -28,13 +29,18 @@ const stream = new EventStream({
 function update() {
   const now = Date.now()
   for (const [port, tab] of tabs) if (now - tab.lastSeenAt > TAB_TIMEOUT_MS) tabs.delete(port)
-  if (tabs.size) stream.watch([...tabs.values()].flatMap((tab) => tab.uids))
+  const open = [...tabs.values()]
+  if (open.length)
+    stream.watch(
+      open.flatMap((tab) => tab.uids),
+      open.some((tab) => tab.spansRegions),
+    )
   else stream.close()
 }
 
 function receive(port: MessagePort, message: ToStream) {
-  const uids = message.type === 'watch' ? message.uids : (tabs.get(port)?.uids ?? [])
-  tabs.set(port, { uids, lastSeenAt: Date.now() })
+  const { uids = [], spansRegions = false } = (message.type === 'watch' ? message : tabs.get(port)) ?? {}
+  tabs.set(port, { uids, spansRegions, lastSeenAt: Date.now() })
   if (message.type === 'disconnect') tabs.delete(port)
   if (message.type === 'restart') stream.restart()
   else update()
