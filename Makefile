@@ -141,6 +141,7 @@ collector-files:
 
 # Real nodes in network namespaces, ten thousand agents, and a network that is cut: some minutes, as root, on Linux with
 # iproute2 and nftables. Ends with a table; docs/capacity.md keeps one.
+# FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/regions.md keeps their results.
 field:
 	cargo build --locked --release -p ampora -p ampora-chaos --bin ampora --bin field
 	$(TARGET)/release/field $(FIELD)

@@ -17,7 +17,8 @@ pub(crate) const WITNESS: &str = "role=witness";
 /// seed of its own.
 const CROWD_SEED: u64 = 1;
 
-fn plan(
+/// Returns the plan for idle agents with the label `role`.
+pub(crate) fn plan(
     slots: &[u64],
     agents: usize,
     rate: u32,

@@ -121,6 +121,26 @@ pub(crate) fn lose_some(directions: &[Direction]) -> anyhow::Result<()> {
     add("lossy", directions)
 }
 
+/// Limits the packets from one node to another to 64 kbit/s. Those to other addresses are not delayed.
+pub(crate) fn throttle(from: u64, to: u64) -> anyhow::Result<()> {
+    let (tc, to) = (format!("tc -n {}", namespace(from)), address(to));
+    line(&format!("{tc} qdisc add dev eth0 root handle 1: htb"))?;
+    line(&format!(
+        "{tc} class add dev eth0 parent 1: classid 1:1 htb rate 64kbit"
+    ))?;
+    line(&format!(
+        "{tc} filter add dev eth0 parent 1: protocol ip u32 match ip dst {to} flowid 1:1"
+    ))
+}
+
+/// Removes the limit of a node.
+pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
+    line(&format!(
+        "tc -n {} qdisc del dev eth0 root",
+        namespace(from)
+    ))
+}
+
 /// Restores all connections.
 pub(crate) fn heal() -> anyhow::Result<()> {
     for set in ["cut", "lossy"] {

@@ -10,6 +10,7 @@ mod dispatches;
 mod lab;
 mod node;
 mod operator;
+mod regions;
 mod report;
 mod steps;
 mod testbed;
@@ -26,15 +27,19 @@ use anyhow::{Context, bail, ensure};
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 
+use report::Report;
 use testbed::Testbed;
 
 /// Number of nodes in the test network.
-const NODES: u64 = 4;
+const NODES: u64 = 8;
 
 /// Tests real nodes in network namespaces. Requires root, `ip`, `nft` and `unshare`, and a release build of `ampora`
 /// in the same directory.
 #[derive(Clone, Debug, Parser)]
 struct Arguments {
+    /// The tests to run
+    #[arg(value_enum, default_value_t)]
+    suite: Suite,
     /// Number of agents over all nodes
     #[arg(long, default_value_t = 10_000)]
     agents: usize,
@@ -44,6 +49,17 @@ struct Arguments {
     /// The current stage of the program
     #[arg(long, hide = true, value_enum, default_value_t)]
     stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Suite {
+    /// Failures within one cluster
+    #[default]
+    Cluster,
+    /// Failures between three regions
+    Regions,
+    /// Lists over five regions
+    Paging,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
@@ -94,6 +110,13 @@ fn again(program: &str, words: &str, arguments: &Arguments, stage: &str) -> anyh
     let error = Command::new(program)
         .args(words.split(' '))
         .arg(std::env::current_exe()?)
+        .args(
+            arguments
+                .suite
+                .to_possible_value()
+                .iter()
+                .map(|suite| suite.get_name()),
+        )
         .args(["--agents", &arguments.agents.to_string()])
         .args(["--rate", &arguments.rate.to_string()])
         .args(["--stage", stage])
@@ -121,11 +144,20 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let all = async {
-        let mut testbed = Testbed::founded(arguments, home.clone()).await?;
-        let done = steps::all(&mut testbed).await;
-        testbed.report.print()?;
+        let mut report = Report::default();
+        let done = match arguments.suite {
+            Suite::Cluster => {
+                let mut testbed = Testbed::founded(arguments, home.clone()).await?;
+                let done = steps::all(&mut testbed).await;
+                report = testbed.report;
+                done
+            }
+            Suite::Regions => regions::independence(&home, &mut report).await,
+            Suite::Paging => regions::merged_pages(&home, &arguments, &mut report).await,
+        };
+        report.print()?;
         done?;
-        Ok(testbed.report.broken())
+        Ok(report.broken())
     };
     let broken: anyhow::Result<usize> = tokio::select! {
         broken = all => broken,

@@ -1,0 +1,118 @@
+//! Pages through five regions of one node each, and compares the first page with that of one cluster.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use ampora::simulate::{SimulatedFleet, SimulationPlan};
+use anyhow::ensure;
+
+use super::{Region, items};
+use crate::report::{Report, note};
+use crate::testbed::SOON;
+use crate::wait::{Stopwatch, seconds, until};
+use crate::{Arguments, crowds};
+
+const NAMES: [&str; 5] = ["af", "ap", "eu", "sa", "us"];
+const AGENTS_PER_SOCKET: u16 = 50;
+/// The number of requests for a percentile.
+const SAMPLES: usize = 100;
+
+/// Runs the measurement with a fifth of the agents in each region.
+pub(crate) async fn merged_pages(
+    home: &Path,
+    arguments: &Arguments,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let each = arguments.agents / NAMES.len();
+    let (mut regions, mut fleets) = (Vec::new(), Vec::new());
+    for (slot, name) in (1..).zip(NAMES) {
+        let region = Region::start(home, name, slot).await?;
+        let plan = SimulationPlan {
+            per_socket: AGENTS_PER_SOCKET.into(),
+            heartbeat: Duration::from_secs(3600),
+            ..crowds::plan(
+                &[slot],
+                each,
+                arguments.rate.div_ceil(AGENTS_PER_SOCKET.into()),
+                "crowd",
+                slot,
+            )?
+        };
+        fleets.push(SimulatedFleet::start(plan).await?);
+        let took = region
+            .until("/summary", |summary| summary["agents"]["total"] == each)
+            .await?;
+        note(&format!("{name} has {each} agents after {}", seconds(took)));
+        if let Some(first) = regions.first() {
+            region.invite(first, "read").await?;
+        }
+        regions.push(region);
+    }
+    let reader = &regions[0];
+    let began = Stopwatch::now();
+    let (first, second) = (walk(reader, 1000).await?, walk(reader, 937).await?);
+    let distinct = first.iter().collect::<BTreeSet<_>>().len();
+    let result = format!(
+        "{} rows, {distinct} distinct, in {}",
+        first.len(),
+        seconds(began.elapsed() / 2)
+    );
+    let holds = first == second
+        && first.is_sorted()
+        && first.len() == distinct
+        && distinct == each * NAMES.len();
+    report.must(
+        "all pages of five regions, twice, with different page sizes",
+        &result,
+        "complete, sorted and equal",
+        holds,
+    );
+    for sort in ["uid", "state"] {
+        let path = format!("/agents?fields=row&sort={sort}");
+        let (one, five) = (
+            p95(reader, &path).await?,
+            p95(reader, &format!("{path}&region=*")).await?,
+        );
+        report.figure(
+            &format!("p95 of the first 100 rows by {sort}"),
+            &format!("{one:.1?} for one cluster, {five:.1?} for five"),
+        );
+    }
+    Ok(())
+}
+
+/// Returns the uid and the region of every agent. A page that lacks a region is requested again.
+async fn walk(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
+    let (mut rows, mut rest) = (Vec::new(), String::new());
+    loop {
+        let path = format!("/agents?region=*&fields=row&limit={limit}{rest}");
+        let is_complete =
+            |page: &serde_json::Value| page["incomplete"].as_array().is_some_and(Vec::is_empty);
+        let page = until(&path, SOON, async || {
+            Some(reader.get(&path).await).filter(is_complete)
+        })
+        .await?;
+        rows.extend(
+            items(&page, "items")
+                .iter()
+                .map(|row| format!("{} {}", row["instance_uid"], row["region"])),
+        );
+        match page["continue"].as_str() {
+            Some(token) => rest = format!("&continue={token}"),
+            None => return Ok(rows),
+        }
+    }
+}
+
+async fn p95(reader: &Region, path: &str) -> anyhow::Result<Duration> {
+    let mut times = Vec::new();
+    for _ in 0..SAMPLES {
+        let began = Stopwatch::now();
+        let page = reader.get(path).await;
+        times.push(began.elapsed());
+        ensure!(!items(&page, "items").is_empty(), "{path}: {page}");
+    }
+    times.sort();
+    Ok(times[SAMPLES * 95 / 100 - 1])
+}

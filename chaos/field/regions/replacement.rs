@@ -1,0 +1,128 @@
+//! Regions whose keys change: one node at a time, and all at once by a restore.
+
+use anyhow::Context;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::failures::{AGENTS, AP, EU, EU_LATER, World};
+use super::{Region, items, named};
+use crate::lab;
+use crate::operator::Operator;
+
+/// Replaces every node of `eu`, which both calls `us` and is called by it.
+pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
+    let World { eu, us, .. } = world;
+    let before = us.get("/regions").await;
+    for (id, (old, new)) in (1..).zip(EU.into_iter().zip(EU_LATER)) {
+        eu.join(new).await?;
+        // The admin token of a node ends with its membership.
+        eu.operator = Operator::new(eu.nodes[&new].token()?)?;
+        eu.until_shown("us", "reachable").await?;
+        let address = json!(format!("{}:4322", lab::address(new)));
+        us.until("/regions", |list| {
+            items(named(list, "eu"), "addresses").contains(&address)
+        })
+        .await?;
+        eu.change(
+            Method::DELETE,
+            &format!("/cluster/members/{id}"),
+            Value::Null,
+        )
+        .await?;
+        eu.nodes.remove(&old).context("a node")?.ended().await?;
+        eu.until_three_voters().await?;
+    }
+    let addresses = json!(EU_LATER.map(|slot| format!("{}:4322", lab::address(slot))));
+    us.until("/regions", |list| {
+        named(list, "eu")["addresses"] == addresses
+    })
+    .await?;
+    us.until("/regions/invitations", |list| {
+        named(list, "eu")["nodes"] == 3
+    })
+    .await?;
+    eu.until("/agents/counts?region=us", |counts| {
+        counts["total"] == AGENTS
+    })
+    .await?;
+    let is_same = named(&us.get("/regions").await, "eu")["since"] == named(&before, "eu")["since"];
+    world.report.must(
+        "all keys and addresses of a region replaced",
+        if is_same { "no outage" } else { "an outage" },
+        "no outage",
+        is_same,
+    );
+    world.check_agents("the replacement", Some("eu")).await
+}
+
+/// Restores `ap` at its old address. It has a new key, so it must invite `us` again.
+pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
+    let World { ap, us, report, .. } = world;
+    let home = ap.home.join("restored");
+    let program = std::env::current_exe()?.with_file_name("ampora");
+    std::fs::create_dir_all(home.join(AP.to_string()))?;
+    let [program, file, data] = [
+        program,
+        home.join("ap.backup"),
+        home.join(format!("{AP}/data")),
+    ]
+    .map(|path| path.display().to_string());
+    let url = format!("http://{}:4321", lab::address(AP));
+    lab::run(
+        &program,
+        &[
+            "backup",
+            "save",
+            &file,
+            "--url",
+            &url,
+            "--token",
+            &ap.nodes[&AP].token()?,
+        ],
+    )?;
+    ap.nodes.clear();
+    lab::run(&program, &["backup", "restore", &file, "--data-dir", &data])?;
+    *ap = Region::start(&home, "ap", AP).await?;
+    // This opens the peer listener.
+    ap.change(Method::POST, "/cluster/join-tokens", json!({}))
+        .await?;
+    us.until("/regions", |list| {
+        named(list, "ap")["reason"].to_string().contains("restored")
+    })
+    .await?;
+    report.figure(
+        "a restored region is shown as",
+        &named(&us.get("/regions").await, "ap")["reason"].to_string(),
+    );
+    us.change(Method::DELETE, "/regions/ap", Value::Null)
+        .await?;
+    ap.invite(us, "read").await?;
+    world
+        .check_agents("a restore and a new invitation", Some("ap"))
+        .await?;
+
+    // `us` finds the new nodes of `eu` only if it has their keys in its log. It starts while `ap` is down.
+    for region in [&mut world.us, &mut world.ap] {
+        region
+            .nodes
+            .values()
+            .try_for_each(crate::node::Node::request_shutdown)?;
+        for node in region.nodes.values_mut() {
+            node.ended().await?;
+        }
+    }
+    for region in [&mut world.us, &mut world.ap] {
+        *region = Region::start(&region.home, region.name, region.slot()).await?;
+    }
+    let took = world
+        .us
+        .until("/agents/counts?region=*", |counts| {
+            counts["total"] == 3 * AGENTS
+        })
+        .await?;
+    world.report.figure(
+        "after a restart before its region, the view is complete in",
+        &crate::wait::seconds(took),
+    );
+    Ok(())
+}
