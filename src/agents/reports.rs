@@ -69,6 +69,11 @@ impl PendingReports {
         record: Option<&AgentRecord>,
         now_ms: u64,
     ) {
+        // An overdue update keeps its place. Otherwise, frequent reports would starve it and hide its delay.
+        let earliest_ms = self
+            .pending
+            .get(&uid)
+            .map_or(now_ms, |earlier| earlier.due_ms.min(now_ms));
         let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
                 self.due.remove(&(earlier.due_ms, uid));
@@ -95,9 +100,9 @@ impl PendingReports {
         };
         let due_ms = match (urgency, last_ms) {
             (Urgency::Nothing, _) => return,
-            (Urgency::Now, _) | (_, None) => now_ms,
-            (Urgency::Deciding, Some(last)) => now_ms.max(last + DECIDING_INTERVAL_MS),
-            (Urgency::Text, Some(last)) => now_ms.max(last + TEXT_INTERVAL_MS),
+            (Urgency::Now, _) | (_, None) => earliest_ms,
+            (Urgency::Deciding, Some(last)) => earliest_ms.max(last + DECIDING_INTERVAL_MS),
+            (Urgency::Text, Some(last)) => earliest_ms.max(last + TEXT_INTERVAL_MS),
         };
         if !self.held.contains(&uid) {
             self.due.insert((due_ms, uid));

@@ -242,3 +242,11 @@ fn a_recovery_is_urgent_only_after_an_offer() {
         );
     }
 }
+
+#[test]
+fn an_overdue_update_keeps_its_due_time_when_the_agent_reports_again() {
+    let mut reports = PendingReports::default();
+    reports.add(UID, status(ConfigStatus::Applying), Some(&record()), 1_000);
+    reports.add(UID, status(ConfigStatus::Applied), Some(&record()), 9_000);
+    assert_eq!(reports.next_due_ms(), Some(1_000));
+}
