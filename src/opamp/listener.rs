@@ -69,10 +69,10 @@ impl<A: AgentHandler> OpampListener<A> {
     }
 
     /// Returns a random delay for closing a socket during a drain, so that agents reconnect at
-    /// about the accept rate.
+    /// about half the accept rate. The rest is left for random peaks and for other agents.
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
-        let pace = u64::from(self.limits.accept_rate.max(1));
+        let pace = u64::from((self.limits.accept_rate / 2).max(1));
         let time_to_readmit = Duration::from_millis(open.saturating_mul(1000) / pace);
         let spread_max = self.limits.drain.mul_f64(DRAIN_SHARE);
         let spread_ms =
