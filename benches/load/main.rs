@@ -3,12 +3,16 @@
 //! Every result is a ratio or a difference within one run on one machine. The results are printed as JSON.
 
 mod assign;
+mod cluster;
 mod events;
 mod fleet;
 mod flood;
 mod idle;
+mod nodes;
+mod operator;
 mod process;
 mod returning;
+mod rolling;
 mod storm;
 mod throughput;
 
@@ -41,6 +45,12 @@ enum Benchmark {
     Fleet(fleet::FleetSizes),
     /// How many events are delivered per second of processor time, and how soon on another node?
     Events(events::EventLoad),
+    /// Measures clusters of different sizes under the same load.
+    Nodes(nodes::ClusterSizes),
+    /// Upgrades three nodes one by one under load. Fails if operators or agents notice.
+    Upgrade(rolling::Upgrade),
+    /// Replaces three nodes one by one with empty ones under load. Fails if operators or agents notice.
+    Replace(rolling::Replace),
     /// Write agents into the data directory of a stopped node. Used by `fleet`.
     #[command(hide = true)]
     Fill(fleet::Fill),
@@ -56,6 +66,9 @@ async fn main() -> anyhow::Result<()> {
         Benchmark::Storm(storm) => storm.run().await?,
         Benchmark::Fleet(fleet) => fleet.run().await?,
         Benchmark::Events(events) => events.run().await?,
+        Benchmark::Nodes(sizes) => sizes.run().await?,
+        Benchmark::Upgrade(upgrade) => upgrade.run().await?,
+        Benchmark::Replace(replace) => replace.run().await?,
         Benchmark::Fill(fill) => fill.run()?,
     };
     let text = serde_json::to_string_pretty(&results)?;

@@ -38,10 +38,20 @@ impl Server {
 
     /// Starts Ampora with an existing data directory.
     pub(crate) async fn on(data: TempDir, core: Option<u32>, set: &[&str]) -> anyhow::Result<Self> {
+        Self::of(&super::sibling_program("ampora")?, data, core, set).await
+    }
+
+    /// Like [`Self::on`], with any build of Ampora.
+    pub(crate) async fn of(
+        program: &Path,
+        data: TempDir,
+        core: Option<u32>,
+        set: &[&str],
+    ) -> anyhow::Result<Self> {
         let file = data.path().join("node.json");
         // a killed process leaves this file behind
         drop(std::fs::remove_file(&file));
-        let mut command = command(&super::sibling_program("ampora")?, core);
+        let mut command = command(program, core);
         command.arg("serve").arg("--data-dir").arg(data.path());
         for key in ["admin.listen=127.0.0.1:0", "log.level=warn"]
             .iter()

@@ -1,0 +1,185 @@
+//! A cluster of processes, each on a loopback address of its own, which stays the same across restarts.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::time::Duration;
+
+use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use anyhow::Context;
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use super::process::Server;
+
+/// `opamp.accept_rate_per_second` of every node: the default.
+pub(crate) const ACCEPT_RATE: u32 = 2_000;
+
+/// Time limit for a condition.
+const WITHIN: Duration = Duration::from_secs(120);
+
+/// The running nodes, by the slot that determines their address.
+#[derive(Default)]
+pub(crate) struct Cluster {
+    pub(crate) nodes: BTreeMap<u8, Server>,
+}
+
+/// Returns the IP address of a slot.
+pub(crate) fn host(slot: u8) -> String {
+    format!("127.0.77.{}", slot + 1)
+}
+
+/// Starts idle agents. They are spread evenly over the slots, and so are those of a node that stops.
+pub(crate) async fn start_agents(
+    agents: usize,
+    slots: Range<u8>,
+) -> anyhow::Result<SimulatedFleet> {
+    // An agent moves on to the next URL, so each slot must be followed by both of its neighbours.
+    let order = slots
+        .clone()
+        .chain([slots.start])
+        .chain(slots.skip(1).rev());
+    let urls = order.map(|slot| format!("ws://{}:4320/v1/opamp", host(slot)).parse());
+    let plan = SimulationPlan {
+        urls: urls.collect::<Result<_, _>>()?,
+        seed: 1,
+        agents,
+        profile: Profile::Idle,
+        heartbeat: Duration::from_secs(30),
+        connects_per_second: ACCEPT_RATE / 2,
+        resume: false,
+        per_socket: 1,
+        effective_bytes: 300,
+        in_flight: 1,
+        labels: Vec::new(),
+    };
+    // On a shared runtime, requests to the API would wait behind thousands of agents.
+    let runtime: &Runtime = Box::leak(Box::new(Runtime::new()?));
+    Ok(runtime.spawn(SimulatedFleet::start(plan)).await??)
+}
+
+impl Cluster {
+    /// Starts an odd number of voters.
+    pub(crate) async fn of(program: &Path, size: u8) -> anyhow::Result<Self> {
+        let mut cluster = Self::default();
+        cluster
+            .start(0, program, tempfile::tempdir()?, None)
+            .await?;
+        for slot in 1..size {
+            cluster.join(slot, program).await?;
+        }
+        cluster.wait_until_whole(0).await?;
+        Ok(cluster)
+    }
+
+    pub(crate) async fn start(
+        &mut self,
+        slot: u8,
+        program: &Path,
+        data: TempDir,
+        token: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let listeners = [("opamp", 4320), ("admin", 4321), ("peer", 4322)];
+        let mut set = listeners
+            .map(|(name, port)| format!("{name}.listen={}:{port}", host(slot)))
+            .to_vec();
+        set.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
+        set.extend(token.map(|token| format!("cluster.join={token}")));
+        let set: Vec<&str> = set.iter().map(String::as_str).collect();
+        self.nodes
+            .insert(slot, Server::of(program, data, None, &set).await?);
+        Ok(())
+    }
+
+    /// Adds an empty node.
+    pub(crate) async fn join(&mut self, slot: u8, program: &Path) -> anyhow::Result<()> {
+        let created = self
+            .send(Method::POST, "/cluster/join-tokens", json!({}))
+            .await?;
+        self.start(
+            slot,
+            program,
+            tempfile::tempdir()?,
+            created["token"].as_str(),
+        )
+        .await
+    }
+
+    /// Drains a node and returns its data directory.
+    pub(crate) async fn stop(&mut self, slot: u8) -> anyhow::Result<TempDir> {
+        self.nodes
+            .remove(&slot)
+            .context("the slot is empty")?
+            .stop()
+            .await
+    }
+
+    /// Sends a request to the node in the lowest slot. A null body is left out.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Value,
+    ) -> anyhow::Result<Value> {
+        let body = (!body.is_null()).then(|| ("application/json", body.to_string()));
+        let node = self.nodes.values().next().context("no node runs")?;
+        node.request(method, path, body).await
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Value> {
+        self.send(Method::GET, path, Value::Null).await
+    }
+
+    async fn wait_for(&self, path: &str, is_met: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
+        let wait = async {
+            while !is_met(&self.get(path).await?) {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(WITHIN, wait)
+            .await
+            .with_context(|| format!("waiting for {path}"))?
+    }
+
+    /// Waits until all nodes are live voters, and this many agents are connected and healthy.
+    pub(crate) async fn wait_until_whole(&self, agents: usize) -> anyhow::Result<()> {
+        self.wait_for("/summary", |summary| summary["agents"]["healthy"] == agents)
+            .await?;
+        self.wait_for("/cluster", |view| {
+            let nodes = view["nodes"].as_array().into_iter().flatten();
+            nodes
+                .filter(|node| node["role"] == "voter" && node["live"] == true)
+                .count()
+                == self.nodes.len()
+        })
+        .await
+    }
+
+    /// Assigns a configuration of 4 kB to all agents at once, and waits until all are shown as running it.
+    pub(crate) async fn assign(&self, agents: usize) -> anyhow::Result<()> {
+        let body = version(&format!(
+            "receivers: {{nop: }}\n{}",
+            "# filler\n".repeat(440)
+        ));
+        self.send(Method::POST, "/configurations/load/versions", body)
+            .await?;
+        let group =
+            json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
+        self.send(Method::PUT, "/groups/all", group).await?;
+        self.wait_until_current(agents).await
+    }
+
+    /// Waits until this many agents run the configuration of their group.
+    pub(crate) async fn wait_until_current(&self, agents: usize) -> anyhow::Result<()> {
+        self.wait_for("/summary", |summary| summary["config"]["current"] == agents)
+            .await
+    }
+}
+
+/// Returns the request for a version with one YAML file.
+pub(crate) fn version(text: &str) -> Value {
+    json!({"files": [{"name": "", "content_type": "text/yaml", "body": text}]})
+}
