@@ -159,7 +159,7 @@ hotpath:
 hotpath-accept:
 	benches/hotpath/count.sh accept
 
-.PHONY: try test-deploy
+.PHONY: try test-deploy test-s3
 
 # Installs or lists the programs that a task needs: build, dist, test or deploy.
 setup-%:
@@ -180,6 +180,11 @@ test-deploy: setup-deploy
 	cargo test --workspace --locked --test system -- deploy:: --test-threads 1
 	tests/deploy/packages.sh $(TARGET)/debug/ampora
 	tests/deploy/setup.sh
+
+# Scheduled backups to a real S3 server. Needs rclone 1.65 or later.
+test-s3:
+	cargo build --locked
+	tests/operations/s3.sh $(TARGET)/debug/ampora
 
 run:
 	cargo run --locked -- serve

@@ -36,7 +36,9 @@ impl Clock for SystemClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        read_ms(ClockId::Realtime)
+        // Unlike rustix, the standard library asks libc, so that drills can shift this clock with libfaketime.
+        let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
     }
 }
 

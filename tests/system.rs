@@ -14,6 +14,7 @@ mod deploy;
 mod history;
 mod interop;
 mod listeners;
+mod operations;
 mod peer;
 mod regions;
 mod rollout;

@@ -321,6 +321,21 @@ tests:
               summary: "raft of a is degraded or failed."
               action: ampora status shows the reason
 
+  - name: AmporaBackupOverdue
+    interval: 1m
+    input_series:
+      - {series: 'ampora_backup_age_seconds{job="ampora",instance="a"}', values: '0+60x120'}
+      - {series: 'ampora_backup_max_age_seconds{job="ampora",instance="a"}', values: '3600x120'}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: AmporaBackupOverdue, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaBackupOverdue
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: No scheduled backup has succeeded for two intervals.
+              action: follow docs/operations/backup-overdue.md
+
   - name: AmporaHistoryLost
     interval: 1m
     input_series:

@@ -201,6 +201,14 @@ groups:
           summary: "Queries at the {{ $labels.target }} take more than 100 ms. Only history is affected."
           action: check the load and the locks of Postgres
 
+      - alert: AmporaBackupOverdue
+        expr: min by (job, namespace) (ampora_backup_age_seconds{job="ampora"} / ampora_backup_max_age_seconds) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No scheduled backup has succeeded for two intervals.
+          action: follow docs/operations/backup-overdue.md
+
       - alert: AmporaHistoryDelayed
         expr: ampora_history_lag_seconds{job="ampora"} > 300
         for: 10m

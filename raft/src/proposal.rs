@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{
-    BrowserChange, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace, Peer, RolloutRules,
-    Token, Variables,
+    BrowserChange, EnrollmentToken, FileMeta, JoinToken, LastBackup, MemberRole, Pace, Peer,
+    RolloutRules, Token, Variables,
 };
 use crate::selector::Selector;
 
@@ -351,6 +351,8 @@ pub enum Proposal {
     StartRollout(Box<StartRollout>),
     /// Changes the connection with another cluster.
     ChangeRegion(Box<ChangeRegion>),
+    /// Records that a scheduled backup was stored under this name, of at most 128 bytes.
+    NoteBackup(Arc<str>, LastBackup),
 }
 
 /// See [`Proposal::RegisterNode`].

@@ -13,7 +13,7 @@ use crate::outcome::Outcome;
 use crate::records::{
     AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
     Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables,
-    JoinToken, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
+    JoinToken, LastBackup, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
     RolloutRecord, RolloutRules, Silence, Token, TokenNote,
 };
 
@@ -82,6 +82,8 @@ pub enum RowKey {
     Variables(Arc<str>),
     /// The connections to other clusters.
     Regions,
+    /// The last scheduled backup.
+    LastBackup,
 }
 
 /// The value of a row. Variants are only appended.
@@ -149,6 +151,8 @@ pub enum Row {
     Variables(Arc<GroupVariables>),
     /// See [`RowKey::Regions`].
     Regions(Arc<Regions>),
+    /// See [`RowKey::LastBackup`].
+    LastBackup(LastBackup),
 }
 
 /// The outcome of a request with an idempotency key.
@@ -181,6 +185,7 @@ impl RowKey {
         match self {
             Self::Meta
             | Self::AuditHead
+            | Self::LastBackup
             | Self::Downtime
             | Self::RolloutRules
             | Self::Regions
@@ -263,6 +268,7 @@ impl RowKey {
             45 => Self::Silence(InstanceUid::from_bytes(rest.try_into().ok()?)),
             46 => Self::Variables(name()?),
             60 if rest.is_empty() => Self::Regions,
+            61 if rest.is_empty() => Self::LastBackup,
             _ => return None,
         })
     }
@@ -301,6 +307,7 @@ impl RowKey {
             Self::Silence(_) => 45,
             Self::Variables(_) => 46,
             Self::Regions => 60,
+            Self::LastBackup => 61,
         }
     }
 }

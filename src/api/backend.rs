@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
+use crate::cluster::peer::Reading;
 use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// A node as seen by its admin listener.
@@ -149,6 +150,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the health of this node's subsystems.
     fn health(&self) -> NodeHealth;
 
+    /// Measures the resource usage of all members. Returns `None` while this node is starting.
+    fn usage(&self) -> BoxFuture<'_, Option<ClusterUsage>> {
+        Box::pin(std::future::ready(Some(ClusterUsage::new())))
+    }
+
     /// Renders all metrics in the Prometheus text format.
     fn metrics(&self) -> String;
 
@@ -184,6 +190,9 @@ pub trait Backend: Send + Sync + 'static {
         token: String,
     ) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
+
+/// The resource usage of each member, or the reason why it is unknown.
+pub type ClusterUsage = BTreeMap<NodeId, Result<Vec<Reading>, String>>;
 
 /// A change of voters or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use super::Api;
 use super::agents::response::AgentPresenter;
 use super::backend::RaftStatus;
 use super::backend::{SubsystemHealth, SubsystemState};
+use super::backup_age::BackupAge;
 use crate::live::state::{AgentState, ConfigCondition};
 use crate::rollouts::phase;
 use crate::telemetry::names;
@@ -71,6 +72,10 @@ async fn count_all(api: &Api) {
     }
     metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::gauge!(names::MAX_SESSIONS).set(f64::from(api.settings.max_connections));
+    if let Some(backup) = BackupAge::of(api) {
+        metrics::gauge!(names::BACKUP_AGE).set(backup.age);
+        metrics::gauge!(names::BACKUP_AGE_MAX).set(backup.max);
+    }
     let health = api.backend.health();
     for (part, state) in [
         ("raft", &health.raft),

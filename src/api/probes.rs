@@ -8,6 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::backend::{NodeHealth, SubsystemHealth, SubsystemState};
+use super::backup_age::BackupAge;
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::{Api, auth};
@@ -102,6 +103,10 @@ pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Respons
 /// Returns the node's health. Only authenticated callers see the addresses of other servers.
 fn health(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
+    if health.storage.reason.is_empty() && BackupAge::of(api).and_then(BackupAge::overdue).is_some()
+    {
+        "the scheduled backup is overdue".clone_into(&mut health.storage.reason);
+    }
     let is_authenticated = request.headers().contains_key(header::AUTHORIZATION)
         && auth::identify(api, request).is_ok();
     if !is_authenticated {

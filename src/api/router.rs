@@ -13,9 +13,9 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
-    Api, activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens,
-    events, groups, onboarding, openapi, probes, regions, request_layer, rollouts, session,
-    summary, tokens,
+    Api, activity, agents, apply, audit, capacity, cluster, configurations, dispatches,
+    enrollment_tokens, events, groups, onboarding, openapi, probes, regions, request_layer,
+    rollouts, session, summary, tokens,
 };
 
 use Access::{Needs, Open};
@@ -228,6 +228,7 @@ fn cluster_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
+        read("/api/v1/capacity", get(capacity::show)),
         read("/api/v1/cluster/leases", get(cluster::leases::list)),
         read("/api/v1/cluster/sessions", get(cluster::sessions::list)),
         admin_route(

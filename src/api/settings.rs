@@ -17,6 +17,8 @@ pub struct Settings {
     pub agents_enroll: bool,
     /// `dispatch.ownership_ttl_seconds`.
     pub ownership_ttl_ms: u64,
+    /// The age at which the last backup counts as old; `None` if no backups are scheduled.
+    pub backup_age_max: Option<Duration>,
     /// `cluster.voters`.
     pub voters_max: u32,
     /// `opamp.max_connections`.
@@ -46,6 +48,7 @@ impl Default for Settings {
             coalesce: Duration::from_millis(250),
             agents_enroll: false,
             ownership_ttl_ms: 10_000,
+            backup_age_max: None,
             voters_max: 5,
             max_connections: 100_000,
             metrics_need_token: false,

@@ -113,7 +113,7 @@ Examples:
   ampora migrate
   ampora migrate --set postgres.url=postgres://owner@db/ampora")]
     Migrate(SourceArgs),
-    /// Check configuration files
+    /// Check configuration files, or the capacity of a cluster
     #[command(subcommand)]
     Check(CheckCommand),
     /// Print a completion script
@@ -144,6 +144,8 @@ Examples:
   ampora check collector collector.yaml
   ampora check collector base.yaml site.yaml --group prod")]
     Collector(CollectorArgs),
+    /// Show how far a running cluster is from each limit; fails above 80 %
+    Capacity(ConnectionArgs),
 }
 
 /// Options that select the node configuration.

@@ -139,6 +139,9 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
         Command::Check(CheckCommand::Collector(args)) => {
             client::check_collector(args, leading_args, process)
         }
+        Command::Check(CheckCommand::Capacity(args)) => {
+            client::check_capacity(args.or(leading_args), process)
+        }
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "ampora", &mut script);

@@ -16,6 +16,7 @@ mod removal;
 pub mod rendezvous;
 mod restart_check;
 pub mod seeds;
+mod superseded;
 pub mod token;
 mod watch;
 
@@ -27,4 +28,5 @@ pub use pending_move::{MoveError, PendingMove};
 pub use quorum::no_leader;
 pub use removal::wait_for_removal;
 pub use restart_check::{RestartCheck, check_restart, run_restart_checks};
+pub use superseded::Superseded;
 pub use watch::watch_quorum;

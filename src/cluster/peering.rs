@@ -137,6 +137,12 @@ impl Peering {
         addresses.collect()
     }
 
+    /// Returns the last known addresses and keys, including this node's.
+    #[must_use]
+    pub fn endpoints(&self) -> BTreeMap<NodeId, PeerEndpoint> {
+        BTreeMap::clone(&self.book.all())
+    }
+
     /// Opens the peer listener if necessary and returns the advertised address.
     ///
     /// With a wildcard listen address, the route to `peer_address` determines the advertised IP

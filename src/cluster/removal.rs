@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 
 use super::join::hello_request;
 use super::peering::Peering;
+use super::superseded::Superseded;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::peer::{PeerAnswer, PeerCall, RemovalNotice};
 
@@ -20,8 +21,15 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The number of peers contacted per round. The next round continues with the others.
 const PEERS_PER_ROUND: usize = 8;
 
-/// Completes when a member reports that this node was removed.
+/// Completes when a member reports that this node was removed, or that the cluster was recovered without it.
 pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
+    tokio::select! {
+        () = wait_for_notice(peering, consensus, identity) => {}
+        () = Superseded::wait(peering, consensus, identity.node) => {}
+    }
+}
+
+async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut round = 0;

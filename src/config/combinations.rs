@@ -39,6 +39,9 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     if let Some(text) = seeds_problem(config) {
         report("cluster.seeds", text.to_owned());
     }
+    if let Some(text) = config.backup.problem() {
+        report("backup.s3.bucket", text.to_owned());
+    }
     if config.postgres.read_url.is_some() && config.postgres.url.is_none() {
         let text = "`postgres.read_url` needs `postgres.url`: nothing would be written";
         report("postgres.read_url", text.to_owned());
@@ -60,6 +63,10 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
             window.as_secs(),
             interval.as_secs()
         ));
+    }
+    let endpoint = config.backup.s3.endpoint.as_ref();
+    if endpoint.is_some_and(|url| url.scheme() == "http") {
+        warnings.push("backups are sent unencrypted: `backup.s3.endpoint` is not https".to_owned());
     }
     let admin = &config.admin;
     if !is_loopback(admin.listen) && admin.insecure && !admin.tls.is_configured() {

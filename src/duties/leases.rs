@@ -28,6 +28,8 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// The feature level that introduced leases.
 const LEASES_LEVEL: u16 = 2;
 
+/// The lease for scheduled backups.
+pub const BACKUP: &str = "backup";
 /// The lease for advancing rollouts.
 pub const ROLLOUT: &str = "rollout";
 /// The lease for expanding dispatches, and for expiring and finishing deliveries that no owner

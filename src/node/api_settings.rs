@@ -13,6 +13,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> api::settin
         coalesce: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
+        backup_age_max: config.backup.age_max(),
         voters_max: config.cluster.voters,
         max_connections: config.opamp.max_connections,
         metrics_need_token: config.metrics.auth == Auth::Token,

@@ -29,8 +29,8 @@ use super::peer_service::PeerService;
 use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
-    Backend, ClusterError, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
-    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
+    Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now,
+    Presence, Progress, ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
 use crate::cluster::token::DecodedJoinToken;
 use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
@@ -253,14 +253,8 @@ impl NodeBackend {
 
 /// Formats an error and its sources on one line.
 fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(source) = cause {
-        text.push_str(": ");
-        text.push_str(&source.to_string());
-        cause = source.source();
-    }
-    text
+    let chain = std::iter::successors(Some(error), |error| error.source());
+    Vec::from_iter(chain.map(ToString::to_string)).join(": ")
 }
 
 impl Backend for NodeBackend {
@@ -442,6 +436,10 @@ impl Backend for NodeBackend {
             self.started.load(Ordering::Acquire),
             self.draining.load(Ordering::Acquire),
         )
+    }
+
+    fn usage(&self) -> BoxFuture<'_, Option<ClusterUsage>> {
+        self.parts.peer_service.cluster_usage().boxed()
     }
 
     fn metrics(&self) -> String {

@@ -21,6 +21,9 @@ use crate::config::Config;
 /// The sockets get this share of the drain time, the log the rest.
 const SOCKETS_SHARE: f64 = 0.8;
 
+/// The time that Postgres gets for the last events.
+const EXPORT_WITHIN: Duration = Duration::from_secs(5);
+
 /// The interval between checks for this node's removal.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -46,6 +49,7 @@ pub(super) async fn until_stopped(
     removal_notice: impl Future<Output = ()>,
     mut signals: Signals,
 ) -> ShutdownReason {
+    let _stop_export = parts.export.stopping().drop_guard();
     notify(&[sd_notify::NotifyState::Ready]);
     let (why, name) = tokio::select! {
         name = signals.stop() => (ShutdownReason::Signal, name),
@@ -137,10 +141,13 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: Sh
     // History may use half of the time that the sockets did not need.
     let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
     let unused = sockets.saturating_sub(used);
-    let written = tokio::time::timeout((rest + unused) / 2, server.history.written());
+    let written = tokio::time::timeout((rest + unused) / 2, async {
+        server.history.written().await;
+        parts.export.finished(EXPORT_WITHIN).await
+    });
     let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
     let (written, has_left) = tokio::join!(written, left);
-    if written.is_err() {
+    if written != Ok(true) {
         tracing::warn!("the last history events could not be written in time");
     }
     if !has_left {

@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
+use ampora_storage::store::Store;
+
 use super::history::HistoryParts;
 use super::wall_time;
 use crate::agents::server::AgentServer;
 use crate::agents::{batches, delivery, enrollment, liveness, reconcile, silence, sweep, timers};
 use crate::config::Config;
+use crate::duties::backup::BackupDuty;
 use crate::duties::deliveries;
 use crate::duties::export;
 use crate::duties::leases::{self, LeaseGuard};
@@ -49,6 +52,30 @@ pub(super) fn start(
         start_postgres_duties(config, server, external, &exported, &duties);
     }
     duties
+}
+
+/// Starts the `backup` duty if backups are scheduled.
+pub(super) fn start_backups(
+    config: &Config,
+    server: &Arc<AgentServer>,
+    store: &Store,
+    duties: &Tasks,
+) {
+    if config.backup.age_max().is_none() {
+        return;
+    }
+    let duty = Arc::new(BackupDuty {
+        settings: config.backup.clone(),
+        data_dir: config.node.data_dir.clone(),
+        rows: store.rows(),
+    });
+    duties.spawn(leases::hold(
+        server.clone(),
+        leases::BACKUP,
+        config.dispatch.leader_lease,
+        duties.stopping(),
+        move |lease| duty.clone().perform(lease),
+    ));
 }
 
 /// Starts the duties of every cluster.

@@ -98,10 +98,16 @@ impl HistoryParts {
         }
     }
 
-    /// Starts the export to Postgres, if configured.
-    pub(super) fn export(&self, config: &Config, server: &AgentServer, background: &Tasks) {
+    /// Starts the export to Postgres, if configured. Returns the group of the exporter, which outlives `background`.
+    pub(super) fn export(
+        &self,
+        config: &Config,
+        server: &AgentServer,
+        background: &Tasks,
+    ) -> Tasks {
+        let tasks = Tasks::new();
         let Some(external) = &self.external else {
-            return;
+            return tasks;
         };
         let export = ExportContext {
             external: external.clone(),
@@ -111,8 +117,9 @@ impl HistoryParts {
             consensus: server.consensus.clone(),
             kept_days: config.history.retention_days,
         };
-        background.spawn(exporter::drive(export, background.stopping()));
+        tasks.spawn(exporter::drive(export, tasks.stopping()));
         background.spawn(watcher::drive(external.clone(), background.stopping()));
+        tasks
     }
 }
 

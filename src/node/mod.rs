@@ -11,10 +11,12 @@ mod health;
 mod history;
 mod listeners;
 pub mod peer_service;
+pub mod recover;
 mod restore;
 mod resume;
 mod run;
 mod startup;
+mod usage;
 pub mod wall_time;
 
 pub use backend::NodeBackend;

@@ -14,12 +14,14 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
+use super::usage::UsageMeter;
 use crate::agents::forward;
 use crate::agents::server::AgentServer;
+use crate::api::backend::ClusterUsage;
 use crate::cluster::Peering;
 use crate::cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    KeyHash, MemberAddress, PeerHandler, PeerIdentity,
+    KeyHash, MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
 };
 use crate::cluster::{origin, seeds};
 use crate::history::reader::HistoryReader;
@@ -36,6 +38,7 @@ pub struct PeerService {
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
     past: OnceLock<Arc<HistoryReader>>,
+    meter: OnceLock<Arc<UsageMeter>>,
 }
 
 impl PeerService {
@@ -47,6 +50,7 @@ impl PeerService {
             log: watch::Sender::new(None),
             server: OnceLock::new(),
             past: OnceLock::new(),
+            meter: OnceLock::new(),
         })
     }
 
@@ -59,6 +63,16 @@ impl PeerService {
     pub fn set_server(&self, server: Arc<AgentServer>, reader: Arc<HistoryReader>) {
         drop(self.past.set(reader));
         drop(self.server.set(server));
+    }
+
+    /// Starts serving the calls about resource usage.
+    pub(super) fn set_meter(&self, meter: Arc<UsageMeter>) {
+        drop(self.meter.set(meter));
+    }
+
+    /// Measures all members. Returns `None` while this node is starting.
+    pub(super) async fn cluster_usage(&self) -> Option<ClusterUsage> {
+        Some(self.meter.get()?.cluster().await)
     }
 
     async fn log(&self) -> (Consensus, Arc<Peering>) {
@@ -283,6 +297,10 @@ impl PeerHandler for PeerService {
             })
         });
         std::future::ready(seen.collect()).boxed()
+    }
+
+    fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {
+        async move { self.meter.get()?.local().await }.boxed()
     }
 
     fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, PartialPage> {

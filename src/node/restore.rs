@@ -66,6 +66,7 @@ pub fn restore(
         node: choose_id(&file, configured)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
+        is_survivor: false,
     };
     let summary = checked.summary().clone();
     let header = checked.header().clone();

@@ -10,10 +10,11 @@ use ampora_storage::store::Store;
 
 use super::catch_up::LagStatus;
 use super::peer_service::PeerService;
+use super::recover;
 use super::run::RunError;
 use crate::clock::SystemClock;
 use crate::cluster::identity::NodeIdentity;
-use crate::cluster::{self, Peering, PendingMove, RestartCheck, rebuild, rendezvous};
+use crate::cluster::{self, Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
 use crate::config::Config;
 
 /// The state of the log at startup.
@@ -30,6 +31,11 @@ pub(super) enum LogStart {
 /// # Errors
 /// Fails if the directory cannot be changed.
 pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
+    Superseded::check(data_dir)?;
+    recover::finish_interrupted(data_dir).map_err(|source| RunError::File {
+        what: "the recovered cluster",
+        source,
+    })?;
     if let Some(aside) = PendingMove::finish(data_dir)? {
         tracing::warn!(
             "the data that this node had before it joined was set aside in {}",
@@ -69,7 +75,9 @@ pub(super) async fn may_use_log(
     let last = last_index(store.log(), &*store.rows())
         .await
         .map_err(file("the log"))?;
-    match cluster::check_restart(peering.clone(), identity, last).await {
+    let check = async { Ok(cluster::check_restart(peering.clone(), identity, last).await) };
+    let (check, ()) = tokio::try_join!(check, Superseded::ask(peering, identity, |_| true))?;
+    match check {
         RestartCheck::Resume => Ok(true),
         RestartCheck::Copied { address } => Err(RunError::Copied {
             node: identity.node,

@@ -22,6 +22,7 @@ use super::history::{self, HistoryParts};
 use super::listeners::{BoundListeners, ListenerCertificates, OpampSocket, certificate_file};
 use super::peer_service::PeerService;
 use super::startup::{self, RaftRuntime, RunningLog};
+use super::usage::UsageMeter;
 use super::{drain, duties, resume};
 use crate::agents::batches::{Batcher, Proposer};
 use crate::agents::bodies::ReportedBodies;
@@ -76,6 +77,9 @@ pub enum RunError {
          join with an empty one"
     )]
     Removed(NodeId),
+    /// The cluster was recovered without this node.
+    #[error(transparent)]
+    Superseded(#[from] cluster::Superseded),
     /// The data directory is a copy of one that is in use.
     #[error(
         "node {node} already runs at {address}, and this data directory is a copy of its own: stop that process first, or start this one with an empty directory and let it join as a new node"
@@ -163,16 +167,15 @@ pub async fn run(
     let peer_service = PeerService::new(stored.map(|identity| identity.node));
     let bootstrap = cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
     let node = bootstrap.identity.node;
-    let changes = Changes::new(node);
+    let (changes, lag) = (Changes::new(node), LagStatus::default());
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
     let journal = Arc::<Journal>::default();
     let effects = journal.before(changes.clone());
     let log = RunningLog::start(settings, threads, &store, clock.clone(), effects).await?;
-    let lag = LagStatus::default();
     let parts = NodeParts {
         consensus: log.consensus.clone(),
         clock: clock.clone(),
-        store,
+        store: store.clone(),
         metrics: metrics.clone(),
         peering: peering.clone(),
         peer_service: peer_service.clone(),
@@ -194,16 +197,17 @@ pub async fn run(
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
-        () = removal => return Err(RunError::Removed(node)),
+        () = removal => return outcome_of(ShutdownReason::Removed, node, &data_dir),
         () = drain::wait_for_divergence(&log.consensus) => {
             return outcome_of(ShutdownReason::Diverged, node, &data_dir);
         }
     };
 
     let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
-    attach(&server, &history, &peering, &peer_service, &backend);
     let agents = (&server, &history);
+    attach(&config, agents, &peering, &peer_service, &backend);
     let parts = serve(&config, listeners, admin, &certificates, agents, metrics);
+    duties::start_backups(&config, &server, &store, &parts.duties);
     start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
     let running = parts.running(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.
@@ -221,14 +225,15 @@ pub async fn run(
 
 /// Makes the agents and their history available to peers and to the REST API.
 fn attach(
-    server: &Arc<AgentServer>,
-    history: &HistoryParts,
+    config: &Config,
+    (server, history): (&Arc<AgentServer>, &HistoryParts),
     peering: &Peering,
     peer_service: &PeerService,
     backend: &NodeBackend,
 ) {
     drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
     let reader = Arc::new(history.reader(server, peering.peers.clone()));
+    peer_service.set_meter(UsageMeter::new(config, server, &reader));
     peer_service.set_server(server.clone(), reader.clone());
     backend.set_server(server.clone(), reader);
 }
@@ -241,7 +246,10 @@ fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunO
             resume::schedule_rebuild(data_dir)?;
             Ok(RunOutcome::Restart)
         }
-        ShutdownReason::Removed => Err(RunError::Removed(node)),
+        ShutdownReason::Removed => {
+            cluster::Superseded::check(data_dir)?;
+            Err(RunError::Removed(node))
+        }
     }
 }
 
@@ -387,6 +395,8 @@ pub(super) struct NodeTasks {
     pub(super) background: Tasks,
     /// The tasks that propose sessions and reports. They stop last.
     pub(super) batches: Tasks,
+    /// The export to Postgres, which ends after the last event.
+    pub(super) export: Tasks,
 }
 
 impl NodeTasks {
@@ -413,7 +423,7 @@ fn serve(
 ) -> NodeTasks {
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background);
-    history.export(config, server, &background);
+    let export = history.export(config, server, &background);
     background.spawn(upkeep(metrics, background.stopping()));
     let batches = server.tasks.clone();
 
@@ -430,6 +440,7 @@ fn serve(
         duties,
         background,
         batches,
+        export,
     }
 }
 

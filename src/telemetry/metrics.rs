@@ -58,6 +58,7 @@ impl Metrics {
         describe_opamp();
         describe_leases();
         describe_fleet();
+        describe_backups();
         describe_bounds();
         describe_raft();
         describe_tls();
@@ -71,6 +72,7 @@ impl Metrics {
         history::register();
         for name in [
             names::SLOW_READERS,
+            names::BACKUP_FAILURES,
             names::ACCEPT_ERRORS,
             names::WEBHOOK_FAILURES,
             names::FULL_STATES_ASKED,
@@ -97,6 +99,23 @@ impl Metrics {
         self.process.collect();
         self.handle.render()
     }
+}
+
+fn describe_backups() {
+    describe_gauge!(
+        names::BACKUP_AGE,
+        Unit::Seconds,
+        "Age of the last scheduled backup, or of the fleet if there is none"
+    );
+    describe_gauge!(
+        names::BACKUP_AGE_MAX,
+        Unit::Seconds,
+        "Age at which the last backup counts as old"
+    );
+    describe_counter!(
+        names::BACKUP_FAILURES,
+        "Scheduled backups that failed on this node"
+    );
 }
 
 fn describe_bounds() {

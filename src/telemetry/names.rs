@@ -123,3 +123,9 @@ pub const LIVE_RESYNCS: &str = "ampora_live_bus_resyncs_total";
 pub const LIVE_DROPPED: &str = "ampora_live_bus_dropped_total";
 /// Gauge.
 pub const LIVE_SUBSCRIBERS: &str = "ampora_live_bus_subscribers";
+/// Gauge: seconds since the last scheduled backup.
+pub const BACKUP_AGE: &str = "ampora_backup_age_seconds";
+/// Gauge: the age at which a backup counts as old.
+pub const BACKUP_AGE_MAX: &str = "ampora_backup_max_age_seconds";
+/// Counter of scheduled backups that failed.
+pub const BACKUP_FAILURES: &str = "ampora_backup_failures_total";

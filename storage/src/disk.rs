@@ -4,6 +4,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use crate::format;
 
 /// Largest default watermark. On a small disk, a tenth of its size is used instead.
 const WATERMARK_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -17,11 +21,15 @@ const SPARE_FACTOR: u64 = 3;
 pub struct Disk {
     path: PathBuf,
     watermark: Option<u64>,
+    /// The highest feature level that the `format` file is known to require.
+    level: Arc<AtomicU16>,
 }
 
 /// Free space and watermark of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskState {
+    /// Bytes that all files on the disk occupy.
+    pub used_bytes: u64,
     /// Bytes that can still be written.
     pub free_bytes: u64,
     /// Writes are refused if fewer bytes are free.
@@ -34,7 +42,17 @@ impl Disk {
         Self {
             path: path.to_owned(),
             watermark,
+            level: Arc::default(),
         }
+    }
+
+    /// Closes the directory to programs that lack a feature level. Call this before writing rows of that level.
+    pub(crate) fn raise_format(&self, level: u16) -> io::Result<()> {
+        if level > self.level.load(Ordering::Relaxed) {
+            format::raise(&self.path, level)?;
+            self.level.store(level, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Reads the free space.
@@ -46,6 +64,7 @@ impl Disk {
         let default_watermark =
             (stat.f_blocks * stat.f_frsize / WATERMARK_SHARE).min(WATERMARK_BYTES_MAX);
         Ok(DiskState {
+            used_bytes: stat.f_blocks.saturating_sub(stat.f_bfree) * stat.f_frsize,
             free_bytes: stat.f_bavail * stat.f_frsize,
             watermark_bytes: self.watermark.unwrap_or(default_watermark),
         })

@@ -11,10 +11,11 @@ use ampora_raft::consensus::AppliedState;
 use ampora_raft::consensus::type_config::TypeConfig;
 use ampora_raft::ids::NodeId;
 use ampora_raft::mutants::{self, Mutant};
-use openraft::OptionalSend;
+use ampora_raft::proposal;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::{EntryPayload, OptionalSend};
 
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::flush::Flusher;
@@ -43,6 +44,19 @@ pub type Entry = EntryOf<TypeConfig>;
 pub type LogId = LogIdOf<TypeConfig>;
 /// A vote of a node.
 pub type Vote = VoteOf<TypeConfig>;
+
+/// The end of a log.
+#[derive(Clone, Debug)]
+pub struct LogEnd {
+    /// The term of the last entry.
+    pub term: u64,
+    /// The index of the last entry.
+    pub index: u64,
+    /// The number of entries at the end that are not known to be committed.
+    pub unconfirmed: u64,
+    /// The voters after the last entry.
+    pub voters: Vec<NodeId>,
+}
 
 /// The log of one node. Clones share it.
 #[derive(Clone, Debug)]
@@ -82,6 +96,45 @@ impl Log {
             self.write(EnvelopeKind::LogId, PURGED, &last)?;
         }
         Ok(())
+    }
+
+    /// Passes the proposals after `state` to `apply`, whether they are committed or not.
+    pub(crate) fn replay(
+        &self,
+        state: &AppliedState,
+        mut apply: impl FnMut(u64, &proposal::Entry),
+    ) -> io::Result<LogEnd> {
+        let (mut last, mut voters) = (state.last(), state.voters());
+        loop {
+            let next = last.map_or(0, |id| id.index + 1);
+            let entries = self.entries(next, u64::MAX, READ_BYTES_MAX)?;
+            // After a crash, entries of an earlier term can follow the snapshot that replaced them.
+            let Some(first) = entries.first().filter(|first| Some(first.log_id()) > last) else {
+                break;
+            };
+            if first.index() != next {
+                return Err(io::Error::other(format!("the log lacks entry {next}")));
+            }
+            for entry in entries {
+                last = Some(entry.log_id());
+                match &entry.payload {
+                    EntryPayload::Normal(proposal) => apply(entry.index(), proposal),
+                    EntryPayload::Membership(members) => {
+                        voters = members.voter_ids().map(NodeId).collect()
+                    }
+                    EntryPayload::Blank => {}
+                }
+            }
+        }
+        let committed = self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED)?;
+        let committed = committed.flatten().map_or(0, |id| id.index);
+        let (term, index) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
+        Ok(LogEnd {
+            term,
+            index,
+            unconfirmed: index.saturating_sub(committed.max(state.index())),
+            voters,
+        })
     }
 
     fn read<T: serde::de::DeserializeOwned>(
@@ -279,5 +332,51 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
         self.write(EnvelopeKind::LogId, PURGED, &id)?;
         self.remove_front(id.index + 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_raft::proposal::{Origin, Proposal};
+
+    use super::*;
+    use crate::store::{Store, StoreOptions};
+
+    /// Replays a log of terms and indexes on top of index 5 of term 1, with index 6 known to be committed.
+    fn replay(entries: &[(u64, u64)]) -> io::Result<(Vec<u64>, u64)> {
+        let dir = tempfile::tempdir()?;
+        let store = Store::open(dir.path(), &StoreOptions::default()).map_err(io::Error::other)?;
+        let (log, state) = (store.log(), |index| AppliedState::founded(NodeId(1), index));
+        log.write(EnvelopeKind::LogId, COMMITTED, &state(6).last())?;
+        for (term, index) in entries {
+            let mut id = state(*index).last().ok_or(io::ErrorKind::NotFound)?;
+            id.leader_id.term = *term;
+            let origin = Origin {
+                actor: "".into(),
+                request_id: "".into(),
+                idempotency: None,
+            };
+            let entry = proposal::Entry {
+                time_ms: 0,
+                wall_ms: 0,
+                origin,
+                proposal: Proposal::SweepTokens { limit: 1 },
+            };
+            let entry = Entry {
+                log_id: id,
+                payload: EntryPayload::Normal(entry),
+            };
+            log.write(EnvelopeKind::LogEntry, &entry_key(*index), &entry)?;
+        }
+        let mut applied = Vec::new();
+        let end = log.replay(&state(5), |index, _| applied.push(index))?;
+        Ok((applied, end.unconfirmed))
+    }
+
+    #[test]
+    fn a_replay_includes_unconfirmed_entries_but_no_replaced_ones_and_no_gap() {
+        assert_eq!(replay(&[(1, 5), (1, 6), (2, 7)]).unwrap(), (vec![6, 7], 1));
+        assert_eq!(replay(&[(0, 5), (0, 6)]).unwrap(), (vec![], 0));
+        assert!(replay(&[(1, 7)]).is_err());
     }
 }

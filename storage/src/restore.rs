@@ -15,6 +15,7 @@ use ampora_raft::rows::{Row, RowKey};
 
 use crate::backup::{BackupError, Header, Reader, Summary};
 use crate::codec::{EnvelopeKind, encode};
+use crate::format;
 use crate::store::{OpenError, Store, StoreOptions, check_empty};
 
 /// Identity of the new cluster.
@@ -26,6 +27,8 @@ pub struct NewCluster {
     pub lineage: u128,
     /// Wall time of the restore, for display.
     pub wall_ms: u64,
+    /// Whether the node survived the old cluster and keeps its key; see [`Fleet::recover`].
+    pub is_survivor: bool,
 }
 
 /// The reason why a backup was not restored.
@@ -138,16 +141,25 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         options: &StoreOptions,
     ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
-        let applied = self.fleet.restore(&Restore {
-            node: cluster.node,
-            lineage: cluster.lineage,
-            index: self.header.applied_index,
-            wall_ms: cluster.wall_ms,
-            made_ms: self.header.created_ms,
-            source: Arc::from(&*self.header.id),
-        });
+        let start = if cluster.is_survivor {
+            Fleet::recover
+        } else {
+            Fleet::restore
+        };
+        let applied = start(
+            &mut self.fleet,
+            &Restore {
+                node: cluster.node,
+                lineage: cluster.lineage,
+                index: self.header.applied_index,
+                wall_ms: cluster.wall_ms,
+                made_ms: self.header.created_ms,
+                source: Arc::from(&*self.header.id),
+            },
+        );
         let state = AppliedState::founded(cluster.node, self.header.applied_index);
         let store = Store::open_to_restore(path, options)?;
+        format::raise(path, self.fleet.meta().feature_level).map_err(failed("write the format"))?;
         store
             .log()
             .begin(cluster.node, &state)

@@ -18,11 +18,12 @@ use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use self::generations::remove_other_generations;
 use self::keys::{generation_key, kinds_in_memory, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS_MAX, Fatal, Kv, Op};
+use crate::kv::{BATCH_OPS_MAX, Fatal, Kv};
 use crate::parts;
 
 /// Maximum number of rows in a segment, and therefore in one log entry.
@@ -182,25 +183,6 @@ fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
     )
 }
 
-/// Removes the rows of all other generations. A crash can leave them behind when a snapshot is installed.
-fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Result<()> {
-    remove_range(kv, &generation_key(0), &generation_key(generation))?;
-    match generation.checked_add(1) {
-        Some(next) => remove_range(kv, &generation_key(next), &[ROWS + 1]),
-        None => Ok(()),
-    }
-}
-
-fn remove_range(kv: &dyn Kv, from: &[u8], to: &[u8]) -> io::Result<()> {
-    loop {
-        let page = kv.range(from, to, SEGMENT_ROWS_MAX)?;
-        if page.is_empty() {
-            return Ok(());
-        }
-        kv.batch(page.into_iter().map(|(key, _)| Op::Remove(key)).collect())?;
-    }
-}
-
 /// Returns the bytes that a waiting row occupies if it is not kept in memory otherwise.
 fn disk_only_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row {
@@ -221,6 +203,7 @@ fn ops_max(key: &RowKey) -> usize {
         | RowKey::Delivery(..)
         | RowKey::Token(_)
         | RowKey::AuditHead
+        | RowKey::LastBackup
         | RowKey::Downtime
         | RowKey::RolloutRules
         | RowKey::BrowserSessions(_)
@@ -254,6 +237,11 @@ impl Segment {
 }
 
 impl Shared {
+    fn raise_format(&self, level: u16) -> io::Result<()> {
+        let disk = self.disk.as_ref();
+        disk.map_or(Ok(()), |disk| disk.raise_format(level))
+    }
+
     fn drive(&self) {
         loop {
             let urgent = {
@@ -320,6 +308,7 @@ impl Shared {
     /// Writes one segment as an atomic batch. Rows that are not kept in memory are written before it, because they
     /// are only read after the batch that refers to them.
     fn write(&self, segment: &Segment, generation: u32) -> io::Result<()> {
+        self.raise_format(segment.fleet.meta().feature_level)?;
         let mut ops = Vec::new();
         for (key, row) in &segment.puts {
             let name = row_key(generation, key);
@@ -483,12 +472,16 @@ impl RowStore for Rows {
     }
 
     fn install(&self, state: &AppliedState, rows: &[(RowKey, Row)]) -> io::Result<()> {
+        if let Some((_, Row::Meta(meta))) = rows.iter().find(|(key, _)| *key == RowKey::Meta) {
+            self.shared.raise_format(meta.feature_level)?;
+        }
         let encoded =
             |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(EnvelopeKind::Row, row)?));
         self.install_encoded(state, rows.iter().map(encoded))
     }
 }
 
+mod generations;
 mod keys;
 mod manual;
 

@@ -6,29 +6,22 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ampora_raft::fleet::FEATURE_LEVEL;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskState};
 use crate::flush::{FlushTimer, Flusher, untimed};
+use crate::format::{self, FORMAT_NAME, FORMAT_NEW};
 use crate::kv::{Fatal, Kv, SledKv};
 use crate::log::Log;
 use crate::rows::Rows;
-
-/// Start of the `format` file.
-const FORMAT_NAME: &str = "ampora data";
-
-/// Temporary name of the `format` file while it is written.
-const FORMAT_NEW: &str = "format.new";
 
 /// Marker file of a directory into which a backup is being restored.
 const RESTORING: &str = "restoring";
 
 /// Attempts to take the lock while other processes briefly hold it shared to find its owner.
 const LOCK_ATTEMPTS_MAX: u32 = 10_000;
-
-/// Format version that this program writes. It reads no newer version.
-const FORMAT_VERSION: u32 = 1;
 
 /// Options for opening a store.
 #[derive(Clone)]
@@ -83,7 +76,7 @@ pub enum OpenError {
     Unfinished(PathBuf),
     /// A newer program wrote the directory.
     #[error(
-        "{path} has format {found}, this program reads up to {FORMAT_VERSION}: use a newer ampora"
+        "{path} has format {found}, this program reads up to {FEATURE_LEVEL}: use a newer ampora"
     )]
     Newer {
         /// The directory.
@@ -179,7 +172,7 @@ impl Store {
                 .map_err(io("mark the directory"))?;
         }
         if is_new {
-            write_format(path).map_err(io("write the format"))?;
+            format::create(path).map_err(io("write the format"))?;
         }
         let kv = SledKv::open(&path.join("store"), options.fatal.clone())
             .map_err(io("open the store"))?;
@@ -323,8 +316,9 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
         }
     };
     let found = text.trim_end().strip_prefix(FORMAT_NAME).map(str::trim);
-    match found.map(|version| (version, version.parse::<u32>())) {
-        Some((_, Ok(version))) if version <= FORMAT_VERSION => Ok(false),
+    let number = |found: &str| found.split(' ').next().unwrap_or_default().parse::<u16>();
+    match found.map(|found| (found, number(found))) {
+        Some((_, Ok(version))) if version <= FEATURE_LEVEL => Ok(false),
         Some((found, _)) => Err(OpenError::Newer {
             path: path.to_owned(),
             found: found.to_owned(),
@@ -346,16 +340,6 @@ fn is_unused(path: &Path) -> bool {
                 .any(|name| entry.file_name() == *name)
         })
     })
-}
-
-/// Writes the `format` file atomically. A partial file would make the directory look foreign.
-fn write_format(path: &Path) -> io::Result<()> {
-    let temporary = path.join(FORMAT_NEW);
-    let mut file = File::create(&temporary)?;
-    file.write_all(format!("{FORMAT_NAME} {FORMAT_VERSION}\n").as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path.join("format"))?;
-    File::open(path)?.sync_all()
 }
 
 /// Locks the directory for the life of the process, and writes the process ID into the lock file.

@@ -23,13 +23,13 @@ const DISK_BYTES: u64 = 96 * 1024 * 1024;
 const SOON: Duration = Duration::from_secs(30);
 
 /// A file system of its own. A separate process keeps the mount namespace open.
-struct Disk {
+pub(crate) struct Disk {
     holder: Child,
     home: tempfile::TempDir,
 }
 
 impl Disk {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let data = home.path().join("data");
         fs::create_dir(&data).expect("made");
@@ -59,7 +59,7 @@ impl Disk {
     }
 
     /// Returns the path of the same directory from the point of view of this process.
-    fn path_from_outside(&self) -> PathBuf {
+    pub(crate) fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
         root.join(self.data().strip_prefix("/").expect("absolute"))
     }
@@ -89,12 +89,12 @@ impl Disk {
         stat.f_bavail * stat.f_frsize
     }
 
-    fn filler(&self) -> PathBuf {
+    pub(crate) fn filler(&self) -> PathBuf {
         self.path_from_outside().join("filler")
     }
 
     /// Fills the disk immediately except for `left` bytes.
-    fn fill(&self, left: u64) {
+    pub(crate) fn fill(&self, left: u64) {
         let file = fs::File::options()
             .create(true)
             .append(true)

@@ -7,7 +7,7 @@
 )]
 
 mod directory;
-mod disk;
+pub(crate) mod disk;
 mod kills;
 mod load;
 mod power_cuts;

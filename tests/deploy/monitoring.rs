@@ -167,6 +167,8 @@ fn every_alert_fires_and_every_panel_has_data() {
     let mut cluster = Cluster::three_with(&[
         &format!("postgres.url={url}"),
         "opamp.max_connections=20",
+        "backup.directory=missing",
+        "backup.interval_seconds=10",
         "rollout.webhook_url=http://127.0.0.1:1/",
     ]);
     prometheus.fires(&["NotScraped"]);

@@ -41,6 +41,11 @@ impl AppliedState {
     /// The term that precedes the first one of such a cluster.
     pub const TERM: u64 = 1;
 
+    /// The voters after the last applied entry.
+    pub fn voters(&self) -> Vec<NodeId> {
+        self.membership.voter_ids().map(NodeId).collect()
+    }
+
     /// The id of the last applied entry.
     pub fn last(&self) -> Option<LogIdOf<TypeConfig>> {
         self.last

@@ -49,6 +49,7 @@ impl fmt::Display for Entry {
             Proposal::CreateEnrollmentToken { .. } => "CreateEnrollmentToken",
             Proposal::DeleteEnrollmentToken { .. } => "DeleteEnrollmentToken",
             Proposal::SweepTokens { .. } => "SweepTokens",
+            Proposal::NoteBackup(..) => "NoteBackup",
             Proposal::NoteSnapshot(_) => "NoteSnapshot",
             Proposal::LeaderStart { .. } => "LeaderStart",
             Proposal::Tick { .. } => "Tick",

@@ -105,6 +105,7 @@ impl Fleet {
             Proposal::CreateEnrollmentToken { token } => self.create_enrollment_token(cx, token),
             Proposal::DeleteEnrollmentToken { id } => self.delete_enrollment_token(cx, id),
             Proposal::SweepTokens { limit } => Ok(self.sweep_tokens(cx, *limit)),
+            Proposal::NoteBackup(name, backup) => self.note_backup(cx, name, *backup),
             Proposal::NoteSnapshot(note) => self.note_snapshot(cx, note),
             Proposal::LeaderStart { grace_ms } => Ok(self.leader_start(cx, *grace_ms)),
             Proposal::Tick { ttl_ms, renewals } => self.tick(cx, *ttl_ms, renewals),

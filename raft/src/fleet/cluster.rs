@@ -249,6 +249,7 @@ impl Fleet {
             | RowKey::Idempotency(_)
             | RowKey::AuditHead
             | RowKey::Audit(_)
+            | RowKey::LastBackup
             | RowKey::Downtime
             | RowKey::Rollout(_)
             | RowKey::RolloutRules

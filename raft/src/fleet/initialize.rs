@@ -24,6 +24,17 @@ pub const SAFETY_LEVEL: u16 = 4;
 /// From this level on, the log holds what large installations need, such as other regions and scheduled backups.
 pub const SCALE_LEVEL: u16 = 5;
 
+/// Returns the first version of the program that supports a feature level, or `None` above [`FEATURE_LEVEL`].
+pub const fn first_version(level: u16) -> Option<&'static str> {
+    match level {
+        ..=SAFETY_LEVEL => Some("0.1.0"),
+        SCALE_LEVEL => Some("0.2.0"),
+        _ => None,
+    }
+}
+
+const _: () = assert!(first_version(FEATURE_LEVEL).is_some());
+
 /// The level of a new fleet, whatever version creates it. Later versions replay the log, so its first entry must keep
 /// its meaning. `SetFeatureLevel` then raises the level.
 const FIRST_LEVEL: u16 = 1;

@@ -61,6 +61,12 @@ impl Fleet {
         let address = self.peers.get(&node).map(|known| &known.address);
         let before = Json::object([("address", Json::of(address)), ("name", Json::of(known))]);
         cx.audit("node.remove", &node, before, Json::Null);
+        self.retire_node(cx, node);
+        Ok(Outcome::Done)
+    }
+
+    /// Removes the rows of a node, and reserves its id.
+    pub(super) fn retire_node(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let mut head = (*self.head).clone();
         head.next_node = self.next_node();
         if let Err(index) = head.removed.binary_search(&node) {
@@ -80,6 +86,5 @@ impl Fleet {
         self.lose_leases(cx, node);
         self.forget_node(cx, node);
         self.end_node_token(cx, node);
-        Ok(Outcome::Done)
     }
 }

@@ -151,6 +151,7 @@ impl Fleet {
                 .browser_sessions
                 .insert_cow(Arc::clone(id), row)
                 .is_some(),
+            (RowKey::LastBackup, Row::LastBackup(row)) => self.last_backup.replace(row).is_some(),
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }

@@ -50,6 +50,7 @@ mod move_dispatch;
 mod move_rollout;
 mod named_lease;
 mod node_batch;
+mod note_backup;
 mod note_progress;
 mod note_read;
 mod note_silence;
@@ -89,7 +90,7 @@ pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use failure_threshold::GateReading;
-pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL};
+pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version};
 pub use load::LoadError;
 pub use restore::{JUMP, Restore};
 pub use retention::{is_bare, is_past_retention};
@@ -102,8 +103,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{
     AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
     Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken,
-    Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout, RolloutRecord,
-    RolloutRules, Silence, Token, TokenNote,
+    LastBackup, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
+    RolloutRecord, RolloutRules, Silence, Token, TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -146,6 +147,7 @@ pub struct Fleet {
     rollout_records: Table<RolloutId, RolloutRecord>,
     silences: Table<InstanceUid, Silence>,
     variables: Table<Arc<str>, GroupVariables>,
+    last_backup: Option<LastBackup>,
     derived: Derived,
 }
 

@@ -317,6 +317,7 @@ impl Fleet {
             RowKey::Token(id) => self.tokens.get(id).cloned().map(Row::Token),
             RowKey::Idempotency(key) => self.idempotency.get(key).cloned().map(Row::Idempotency),
             RowKey::Rollout(name) => self.rollouts.get(name).cloned().map(Row::Rollout),
+            RowKey::LastBackup => self.last_backup.map(Row::LastBackup),
             RowKey::RolloutRules => self.rollout_rules.map(Row::RolloutRules),
             RowKey::EnrollmentToken(id) => self
                 .enrollment_tokens
@@ -414,6 +415,7 @@ impl Fleet {
             .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
             .chain(self.variable_keys())
             .chain(self.regions_row().map(|_| RowKey::Regions))
+            .chain(self.last_backup.map(|_| RowKey::LastBackup))
     }
 
     fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {

@@ -1,4 +1,4 @@
-//! Creates a new cluster from a backup.
+//! Creates a new cluster from a backup, or from the last survivor of a cluster.
 //!
 //! It is unknown what the old cluster did after the backup. Therefore:
 //!
@@ -19,6 +19,7 @@ use crate::proposal::{Entry, Origin, Proposal};
 use crate::records::{
     Action, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released,
 };
+use crate::rows::RowKey;
 
 /// The offset for fences and epochs: more than any cluster assigns between a backup and its end.
 pub const JUMP: u64 = 1 << 32;
@@ -45,11 +46,41 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
+        self.start_cluster(
+            restore,
+            ("restore", "cluster.restore"),
+            Self::forget_cluster,
+        )
+    }
+
+    /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
+    ///
+    /// The node keeps its key and address. All other members count as removed, so that it can tell them to stop.
+    pub fn recover(&mut self, restore: &Restore) -> Applied {
+        self.start_cluster(restore, ("recovery", "cluster.recover"), |fleet, cx| {
+            let members = fleet.peers().map(|peer| peer.id);
+            let others: Vec<NodeId> = members.filter(|id| *id != restore.node).collect();
+            for node in others {
+                fleet.retire_node(cx, node);
+            }
+            fleet.drop_member_note(cx, restore.node);
+            let kept = (fleet.peers.clone(), fleet.member_notes.clone());
+            fleet.forget_cluster(cx);
+            (fleet.peers, fleet.member_notes) = kept;
+        })
+    }
+
+    fn start_cluster(
+        &mut self,
+        restore: &Restore,
+        (actor, action): (&str, &'static str),
+        reset_members: impl FnOnce(&mut Self, &mut Context<'_>),
+    ) -> Applied {
         let entry = Entry {
             time_ms: self.meta.time_ms,
             wall_ms: restore.wall_ms,
             origin: Origin {
-                actor: "restore".into(),
+                actor: actor.into(),
                 request_id: "".into(),
                 idempotency: None,
             },
@@ -64,10 +95,13 @@ impl Fleet {
         let lineage = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", lineage(self.meta.lineage))]);
         let after = Json::object([("lineage", lineage(restore.lineage))]);
-        cx.audit("cluster.restore", &restore.source, before, after);
+        cx.audit(action, &restore.source, before, after);
         self.start_lineage(restore.lineage);
         self.void_nodes(&mut cx);
-        self.forget_cluster(&mut cx);
+        reset_members(self, &mut cx);
+        if self.last_backup.take().is_some() {
+            cx.dirty(RowKey::LastBackup);
+        }
         self.end_node_tokens(&mut cx, restore.node);
         self.end_all_browser_sessions(&mut cx);
         self.end_invitations(&mut cx);

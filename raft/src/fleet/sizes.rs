@@ -154,6 +154,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         }
         Proposal::PutRolloutRules { .. } => 2 * NUMBER,
         Proposal::SweepTokens { .. } => NUMBER,
+        Proposal::NoteBackup(name, _) => text(name) + 2 * NUMBER,
         Proposal::NoteSnapshot(note) => text(&note.id) + 1,
         Proposal::LeaderStart { .. } => NUMBER,
         Proposal::Tick { renewals, .. } => 2 * NUMBER + renewals.len() * 2 * NUMBER,

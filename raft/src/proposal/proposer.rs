@@ -74,6 +74,7 @@ impl Proposal {
             | Self::UnderLease { .. }
             | Self::PutPeer { .. }
             | Self::RedeemJoinToken { .. }
+            | Self::NoteBackup(..)
             | Self::NoteProgress(_)
             | Self::NoteClock(_)
             | Self::NoteSilence(_)
@@ -136,6 +137,7 @@ impl Proposal {
             | Self::ReleaseLease { .. }
             | Self::PutPeer { .. }
             | Self::RedeemJoinToken { .. } => 2,
+            Self::NoteBackup(..) => SCALE_LEVEL,
             Self::SetMemberRole { .. } | Self::TransferLeader { .. } => 3,
             Self::NoteProgress(_)
             | Self::MoveDispatch { .. }

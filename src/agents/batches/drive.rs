@@ -15,13 +15,21 @@ use ampora_raft::records::Session;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
+use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
 /// The first delay before a failed batch is retried. It doubles up to [`RETRY_LAST`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LAST: Duration = Duration::from_secs(1);
+
+impl Batcher {
+    /// Returns for how many milliseconds the oldest report has been due.
+    pub fn lag_ms(&self, now_ms: u64) -> u64 {
+        let due_ms = self.queue.lock().reports.next_due_ms();
+        due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms))
+    }
+}
 
 /// Proposes batches until `stop` is cancelled, then flushes the queue.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {

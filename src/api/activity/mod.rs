@@ -86,7 +86,8 @@ pub(crate) struct Activity {
 }
 
 /// Fleet events, as pairs of the audit action and the activity action.
-const EVENTS: [(&str, &str); 7] = [
+const EVENTS: [(&str, &str); 8] = [
+    ("backup.save", "backup.saved"),
     ("group.quarantine", "group.quarantined"),
     ("node.down", "node.down"),
     ("node.up", "node.up"),

@@ -1,6 +1,6 @@
 //! `/cluster/leader` and `/cluster/feature-level`: transfers leadership and finalizes upgrades.
 
-use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::Proposal;
@@ -9,12 +9,12 @@ use axum::extract::State;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::members::{records_roles, require_member, stored_result, voters};
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
-use crate::api::extract::WriteRequest;
+use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
@@ -46,6 +46,20 @@ pub(crate) struct Leader {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FeatureLevel {
     feature_level: u16,
+    /// The level before this request.
+    previous_level: u16,
+    /// The consequences that cannot be undone, one sentence each. Empty if the level stays the same.
+    irreversible: Vec<String>,
+    /// Whether nothing was changed, because the request was a dry run.
+    dry_run: bool,
+}
+
+/// The parameters of `POST /cluster/feature-level`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FinalizeQuery {
+    /// Only report the consequences.
+    dry_run: Option<bool>,
 }
 
 /// Returns the OpenAPI operations of this module.
@@ -70,6 +84,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .description(
             "This cannot be undone: nodes that do not support the level can no longer join.",
         )
+        .query::<FinalizeQuery>()
         .json_body::<NewFeatureLevel>(&json!({}))
         .response::<FeatureLevel>(200, "The level")
         .errors(&[Code::LevelRefused]),
@@ -123,6 +138,7 @@ fn may_lead(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), 
 /// `POST /cluster/feature-level`.
 pub(crate) async fn finalize(
     State(api): State<Api>,
+    QueryParams(query): QueryParams<FinalizeQuery>,
     write: WriteRequest,
 ) -> Result<Json<FeatureLevel>, Problem> {
     let form: NewFeatureLevel = write.json()?;
@@ -130,11 +146,40 @@ pub(crate) async fn finalize(
     let lowest = view.fleet.peers().map(|peer| peer.level).min();
     let highest = lowest.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
     let level = form.level.unwrap_or(highest);
-    let proposal = Proposal::SetFeatureLevel { level };
-    let committed = write.propose(&api, proposal).await?;
-    if committed.outcome != Outcome::Done {
-        return Err(outcome_error(committed.outcome));
+    let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
+    // A node that is down may come back with an older version than the one that it announced.
+    let is_down = |id: &NodeId| view.fleet.node(*id).is_none_or(|node| !node.live);
+    if level > previous_level
+        && let Some(node) = view.fleet.peers().map(|peer| peer.id).find(is_down)
+    {
+        let text = format!("node {node} is down: start it with the new version, or remove it");
+        return Err(Problem::new(Code::LevelRefused, text));
     }
-    let feature_level = api.backend.view().fleet.meta().feature_level;
-    Ok(Json(FeatureLevel { feature_level }))
+    if !dry_run {
+        let committed = write
+            .propose(&api, Proposal::SetFeatureLevel { level })
+            .await?;
+        if committed.outcome != Outcome::Done {
+            return Err(outcome_error(committed.outcome));
+        }
+    } else if !(previous_level..=highest).contains(&level) {
+        let text = format!("the level must be between {previous_level} and {highest}");
+        return Err(Problem::new(Code::LevelRefused, text));
+    }
+    let version = first_version(level).filter(|_| level > previous_level);
+    Ok(Json(FeatureLevel {
+        feature_level: level,
+        previous_level,
+        irreversible: version.map(consequences).unwrap_or_default(),
+        dry_run,
+    }))
+}
+
+/// Describes the consequences of a level that needs `version`.
+fn consequences(version: &str) -> Vec<String> {
+    vec![
+        format!("Versions before {version} can neither open the data directories nor join."),
+        format!("Later backups can only be restored with {version} or later."),
+        "The only way back is an earlier backup, which loses all changes since.".to_owned(),
+    ]
 }

@@ -204,18 +204,14 @@ fn copy(api: &Api, id: String) -> RetainedSnapshot {
     let (view, now) = (api.backend.view(), api.backend.now());
     let lifetime = api.settings.limits.snapshot_kept;
     let kept_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-    let meta = view.fleet.meta();
     RetainedSnapshot {
-        header: Header {
+        header: Header::new(
             id,
-            lineage: meta.lineage,
-            applied_index: view.applied_index,
-            fleet_time_ms: meta.time_ms,
-            created_ms: now.wall_ms,
-            node: api.backend.status().node,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level: meta.feature_level,
-        },
+            &view.fleet,
+            view.applied_index,
+            api.backend.status().node,
+            now.wall_ms,
+        ),
         agents: view.fleet.agents_len(),
         fleet: view.fleet,
         until_boot_ms: now.boot_ms.saturating_add(kept_ms),

@@ -338,6 +338,26 @@ async fn feature_level_rises_only_to_what_all_nodes_support() {
 }
 
 #[tokio::test]
+async fn finalizing_names_its_consequences_and_needs_every_node() {
+    let app = TestApp::new();
+    app.members_before_upgrade(3, 0);
+    let before = app.get("/cluster").await.ok(200)["feature_level"].clone();
+    let plan = app
+        .post_cluster("/feature-level?dry_run=true", json!({}))
+        .await
+        .ok(200);
+    assert!(
+        plan["irreversible"].to_string().contains("Versions before"),
+        "{plan}"
+    );
+    app.stop_node(3);
+    app.post_cluster("/feature-level", json!({}))
+        .await
+        .problem(409, "level_refused");
+    assert_eq!(app.get("/cluster").await.ok(200)["feature_level"], before);
+}
+
+#[tokio::test]
 async fn agents_without_a_description_are_not_counted() {
     let app = TestApp::new();
     app.agent(1, &[]);

@@ -24,8 +24,9 @@ pub(crate) use page::page;
 pub use reference::reference;
 
 use super::{
-    activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens, events,
-    groups, onboarding, probes, regions, rollouts, session, summary, tokens,
+    activity, agents, apply, audit, capacity, cluster, configurations, dispatches,
+    enrollment_tokens, events, groups, onboarding, probes, regions, rollouts, session, summary,
+    tokens,
 };
 
 /// Collects the operation descriptions of all modules.
@@ -39,6 +40,7 @@ fn operations() -> Vec<Operation> {
         groups::operations(),
         rollouts::operations(),
         dispatches::operations(),
+        vec![capacity::operation()],
         cluster::operations(),
         regions::operations(),
         activity::operations(),

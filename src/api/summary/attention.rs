@@ -1,6 +1,7 @@
 //! The problems that a summary lists for operators.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
@@ -29,8 +30,8 @@ enum ConcernSeverity {
 /// A problem that an operator has to solve.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Concern {
-    /// `no_quorum`, `config_failed`, `unhealthy`, `node_down`, `quarantined`, `rollout_paused`, `silent` or
-    /// `no_capability`.
+    /// `no_quorum`, `config_failed`, `unhealthy`, `node_down`, `quarantined`, `rollout_paused`, `silent`,
+    /// `backup_overdue` or `no_capability`.
     code: &'static str,
     severity: ConcernSeverity,
     /// The problem in one sentence.
@@ -50,6 +51,7 @@ pub(super) fn concerns(
     index: &AgentIndex,
     status: &RaftStatus,
     down: &[NodeId],
+    backup_overdue: Option<Duration>,
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
@@ -77,6 +79,14 @@ pub(super) fn concerns(
             since_ms.unwrap_or(contact_ms),
         ))
     });
+    let backup = backup_overdue.map(|overdue| {
+        let since_ms = now.wall_ms.saturating_sub(overdue.as_secs() * 1000);
+        Concern::warning(
+            "backup_overdue",
+            "The scheduled backup is overdue".to_owned(),
+            since_ms,
+        )
+    });
     let quarantines = fleet
         .rollouts()
         .filter_map(|rollout| Concern::quarantine(fleet, rollout));
@@ -87,6 +97,7 @@ pub(super) fn concerns(
     let all = no_quorum
         .into_iter()
         .chain(nodes)
+        .chain(backup)
         .chain(groups)
         .chain(index.problems().map(Concern::of_agents));
     let mut concerns: Vec<_> = all.take(CONCERNS_MAX).collect();

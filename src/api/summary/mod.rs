@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use self::attention::Concern;
 use super::Api;
 use super::backend::{RaftStatus, View};
+use super::backup_age::BackupAge;
 use super::cluster::{self, NoQuery};
 use super::extract::QueryParams;
 use super::openapi::Operation;
@@ -79,6 +80,7 @@ impl FleetSummary {
                 || !status.quorum && unreachable.contains(id)
         };
         let down: Vec<_> = nodes.iter().copied().filter(is_down).collect();
+        let overdue = BackupAge::of(api).and_then(BackupAge::overdue);
         let paused = fleet
             .open_rollouts()
             .filter(|rollout| rollout.state == RolloutState::Paused)
@@ -111,7 +113,7 @@ impl FleetSummary {
                 live: nodes.len() - down.len(),
                 leader: leader.map(|node| Arc::clone(&node.name)),
             },
-            attention: attention::concerns(index, status, &down, api.backend.now()),
+            attention: attention::concerns(index, status, &down, overdue, api.backend.now()),
             trend: Vec::new(),
             applied_index: index.applied_index,
         }

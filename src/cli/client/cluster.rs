@@ -1,6 +1,7 @@
 //! `ampora cluster`: shows the cluster and manages its membership.
 
 mod change;
+pub(super) mod recover;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -57,7 +58,19 @@ Examples:
     Leases(WatchArgs),
     /// Enable the features of a new version once every node runs it; this cannot be undone
     #[command(name = "finalize-upgrade")]
-    FinalizeUpgrade,
+    FinalizeUpgrade {
+        /// Only show what could no longer be undone
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Make this stopped node a cluster of one, after a majority of the voters is lost for good
+    #[command(after_help = "\
+Run it on the machine of the node, as its user, with the options of `ampora serve`.
+
+Examples:
+  ampora cluster recover --data-dir /var/lib/ampora --dry-run
+  ampora cluster recover --data-dir /var/lib/ampora --yes")]
+    Recover(recover::RecoverArgs),
 }
 
 /// The view of a cluster.
@@ -95,7 +108,9 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             let fetch = async || context.client.get(Call::get(&["cluster", "leases"])).await;
             watch::show(context, args, LEASES, fetch).await
         }
-        ClusterCommand::FinalizeUpgrade => change::finalize(context).await,
+        ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize(context, dry_run).await,
+        // It needs no running node, so the caller handles it.
+        ClusterCommand::Recover(_) => Ok(()),
     }
 }
 

@@ -20,6 +20,7 @@ pub mod args;
 mod audit;
 mod backup;
 mod bulk;
+mod capacity;
 mod check;
 mod cluster;
 mod configs;
@@ -44,6 +45,7 @@ mod times;
 mod tokens;
 mod watch;
 
+pub(super) use capacity::check_capacity;
 pub use check::CollectorArgs;
 pub(super) use check::check_collector;
 pub use dashboard::OpenArgs;
@@ -96,21 +98,41 @@ pub(super) fn run(
         .region
         .take_if(|_| command.crosses_regions());
     let output = output(&connection, process);
+    if connection.client.url.is_some()
+        && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
+    {
+        return Err(CliError::Usage("--offline excludes --url"));
+    }
     if let ClientCommand::Backup(resource) = &command
         && let Some(result) =
             backup::run_offline(&resource.command, &connection.source, output, process)
     {
         return result;
     }
-    let client = Client::new(connect::find(connection, process)?)?;
-    let mut context = CommandContext { client, output };
-    let runtime = runtime()?;
-    let result = runtime.block_on(async {
+    if let ClientCommand::Cluster(resource) = &command
+        && let cluster::ClusterCommand::Recover(args) = resource.command
+    {
+        return cluster::recover::run(args, connection, process);
+    }
+    with_node(connection, process, async |context| {
         if let Some(region) = region {
             context.enter_region(region).await?;
         }
-        execute(command, &context).await
-    });
+        execute(command, context).await
+    })
+}
+
+/// Runs `command` with a client for the node that the options select.
+fn with_node(
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+    command: impl AsyncFnOnce(&mut CommandContext) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let output = output(&connection, process);
+    let client = Client::new(connect::find(connection, process)?)?;
+    let mut context = CommandContext { client, output };
+    let runtime = runtime()?;
+    let result = runtime.block_on(command(&mut context));
     // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
     result

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::key::KeyHash;
 use super::trust::PeerIdentity;
+use super::usage::NodeUsage;
 
 /// The maximum number of agents in a [`PeerCall::LastSeen`]: one page of a list.
 pub(super) const UIDS_MAX: usize = 1000;
@@ -50,6 +51,8 @@ pub enum PeerCall {
     History(Query),
     /// Announces the caller's `host:port`; answered by [`PeerAnswer::Members`].
     AnnounceAddress(Arc<str>),
+    /// Requests the node's resource usage, from feature level 5 on; answered by [`PeerAnswer::Usage`].
+    Usage,
 }
 
 /// The response to a [`PeerCall`].
@@ -75,6 +78,8 @@ pub enum PeerAnswer {
     History(PartialPage),
     /// The members that have announced their address, including the responding node.
     Members(Vec<MemberAddress>),
+    /// The resource usage, or `None` while the node is starting.
+    Usage(Option<NodeUsage>),
 }
 
 /// The reason why a call was refused.
@@ -256,7 +261,7 @@ impl PeerCall {
                 .into_iter()
                 .all(|text| is_short(text)),
             Self::AnnounceAddress(address) => is_short(address),
-            Self::Raft(_) | Self::Redeem(_) | Self::Body(_) => true,
+            Self::Raft(_) | Self::Redeem(_) | Self::Body(_) | Self::Usage => true,
         }
     }
 
@@ -269,6 +274,7 @@ impl PeerCall {
             | Self::LastSeen(_)
             | Self::Body(_)
             | Self::History(_)
+            | Self::Usage
             | Self::AnnounceAddress(_) => false,
         }
     }
@@ -316,6 +322,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         _address: Arc<str>,
     ) -> BoxFuture<'_, Vec<MemberAddress>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+
+    /// Measures this node's resource usage.
+    fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Queries this node's local history of an agent. The default is an empty page.

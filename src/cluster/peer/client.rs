@@ -17,10 +17,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::address_book::AddressBook;
+use super::address_book::{AddressBook, PeerEndpoint};
 use super::calls::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, MemberAddress,
-    PeerAnswer, PeerCall,
+    PeerAnswer, PeerCall, RemovalNotice,
 };
 use super::frames::{self, FrameKind};
 use super::join_proof::{ChannelBinding, channel};
@@ -286,6 +286,7 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
+        | PeerCall::Usage
         | PeerCall::AnnounceAddress(_)
             if bytes > SMALL_BYTES =>
         {
@@ -296,6 +297,7 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
+        | PeerCall::Usage
         | PeerCall::AnnounceAddress(_) => Lane::Calls,
     }
 }
@@ -364,6 +366,20 @@ pub async fn announce_address(
     Err(unexpected(&answer))
 }
 
+/// Returns the removal notice that a peer has for the node with `key`, or `None` if it has none or does not answer.
+pub async fn removal_at(
+    peer: &PeerEndpoint,
+    key: &NodeKey,
+    hello: Hello,
+    time_limit: Duration,
+) -> Option<RemovalNotice> {
+    let call = |_: &ChannelBinding| Ok(PeerCall::Hello(hello));
+    match call_at(&peer.address, &[peer.key], key, call, time_limit).await {
+        Ok(PeerAnswer::Removed(notice)) => Some(notice),
+        Ok(_) | Err(_) => None,
+    }
+}
+
 /// Makes one call on a dedicated connection.
 async fn call_at(
     address: &str,
@@ -414,6 +430,7 @@ fn unexpected(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::LastSeen(_)
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
+        | PeerAnswer::Usage(_)
         | PeerAnswer::Members(_) => io::Error::new(
             io::ErrorKind::InvalidData,
             "the peer's response does not match the call",

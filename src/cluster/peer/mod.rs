@@ -15,6 +15,7 @@ mod outages;
 mod region;
 mod serve;
 mod trust;
+mod usage;
 
 pub use address_book::{AddressBook, AddressBookError, PeerEndpoint};
 pub use calls::{
@@ -22,12 +23,13 @@ pub use calls::{
     JoinResponse, LegacyJoinRequest, MemberAddress, PeerAnswer, PeerCall, PeerHandler,
     RemovalNotice,
 };
-pub use client::{Peers, announce_address, hello_at, join};
+pub use client::{Peers, announce_address, hello_at, join, removal_at};
 pub use key::{KeyError, KeyHash, NodeKey};
 pub use link::KeyRejected;
 pub use listener::PeerListener;
 pub use region::{RegionHandler, RegionStream, connect_region};
 pub use trust::{PeerIdentity, TrustedKeys};
+pub use usage::{NodeUsage, Reading};
 
 #[cfg(test)]
 mod testing;

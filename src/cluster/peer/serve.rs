@@ -320,6 +320,7 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (PeerIdentity::Member(from), PeerCall::LastSeen(uids)) => {
             PeerAnswer::LastSeen(calls.last_seen(from, uids).await)
         }
+        (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(calls.usage().await),
         (PeerIdentity::Member(from), PeerCall::Body(hash)) => {
             PeerAnswer::Body(calls.body(from, hash).await)
         }

@@ -1,5 +1,6 @@
 //! The typed configuration. Each file defines a few related sections and their keys.
 
+mod backup;
 mod fleet;
 mod history;
 mod listeners;
@@ -8,6 +9,7 @@ mod node;
 mod opamp;
 
 pub use self::{
+    backup::{BackupSection, S3Section},
     fleet::{
         AgentsSection, ClusterSection, DispatchSection, JOIN_TOKEN_PREFIX, JoinBy, RolloutSection,
     },
@@ -48,6 +50,8 @@ pub struct Config {
     pub audit: AuditSection,
     /// Keys under `live`.
     pub live: LiveSection,
+    /// Keys under `backup`.
+    pub backup: BackupSection,
     /// Keys under `log`.
     pub log: LogSection,
 }
@@ -62,6 +66,7 @@ pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
         fleet::KEYS,
         history::POSTGRES,
         history::STREAMS,
+        backup::KEYS,
         node::LOG,
     ]
     .into_iter()

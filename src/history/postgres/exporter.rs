@@ -1,6 +1,5 @@
 //! Exports this node's events from its spool to Postgres.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +53,7 @@ impl std::fmt::Debug for ExportContext {
     }
 }
 
-/// Exports until `stop` is cancelled.
+/// Exports until the writer has stopped and its last events are exported, or until `stop` is cancelled.
 ///
 /// Runs on its own thread, because reading the spool blocks.
 pub async fn drive(export: ExportContext, stop: CancellationToken) {
@@ -62,7 +61,7 @@ pub async fn drive(export: ExportContext, stop: CancellationToken) {
     let work = move || {
         runtime.block_on(async {
             tokio::select! {
-                never = work(export) => match never {},
+                () = work(export) => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -110,7 +109,7 @@ impl PostgresChecks {
     }
 }
 
-async fn work(mut export: ExportContext) -> Infallible {
+async fn work(mut export: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut checks = PostgresChecks::default();
     let mut settled_ms = 0;
@@ -124,10 +123,9 @@ async fn work(mut export: ExportContext) -> Infallible {
         match run(&export, &mut exporter, &mut checks).await {
             Ok(()) => {
                 backoff.reset();
-                // If the writer has stopped, remaining events are exported after the next start.
                 let more = tokio::time::timeout(POLL_INTERVAL, export.flushed.more());
                 if let Ok(false) = more.await {
-                    tokio::time::sleep(POLL_INTERVAL).await;
+                    break;
                 }
             }
             Err(error) => {
@@ -136,9 +134,23 @@ async fn work(mut export: ExportContext) -> Infallible {
                     .report_failure(PostgresTask::Export, reason(&*error));
                 checks = PostgresChecks::default();
                 update_lag(&export);
-                tokio::time::sleep(backoff.next_delay()).await;
+                let writer_stopped = async { while export.flushed.more().await {} };
+                if tokio::time::timeout(backoff.next_delay(), writer_stopped)
+                    .await
+                    .is_ok()
+                {
+                    break;
+                }
             }
         }
+    }
+    // A node that is being replaced has no next start.
+    exporter.settle();
+    if let Err(error) = run(&export, &mut exporter, &mut checks).await {
+        tracing::warn!(
+            reason = reason(&*error),
+            "the last history events stay in the spool"
+        );
     }
 }
 

@@ -20,7 +20,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::io;
 
-use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::NodeId;
 use ampora_raft::rows::RowKey;
 use bytes::Bytes;
@@ -82,6 +82,23 @@ pub struct Header {
     pub version: String,
     /// The feature level that a program needs to read the backup.
     pub feature_level: u16,
+}
+
+impl Header {
+    /// Describes a backup that `node` makes of the fleet at `applied_index`.
+    pub fn new(id: String, fleet: &Fleet, applied_index: u64, node: NodeId, wall_ms: u64) -> Self {
+        let meta = fleet.meta();
+        Self {
+            id,
+            lineage: meta.lineage,
+            applied_index,
+            fleet_time_ms: meta.time_ms,
+            created_ms: wall_ms,
+            node,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: meta.feature_level,
+        }
+    }
 }
 
 /// A row as it is stored in a chunk.
@@ -196,6 +213,7 @@ fn kind_name(key: &RowKey) -> &'static str {
         RowKey::Idempotency(_) => "idempotency_keys",
         RowKey::AuditHead => "audit_head",
         RowKey::Audit(_) => "audit_records",
+        RowKey::LastBackup => "last_backup",
         RowKey::Downtime => "downtime",
         RowKey::Rollout(_) => "rollouts",
         RowKey::RolloutRules => "rollout_rules",

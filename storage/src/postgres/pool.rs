@@ -123,6 +123,19 @@ impl Postgres {
         self.primary.connection().await
     }
 
+    /// Returns the number of connections that the primary accepts from ordinary users.
+    ///
+    /// # Errors
+    /// Fails if the server does not answer.
+    pub async fn max_connections(&self) -> Result<u64, Error> {
+        const NAME: &str = "max_connections";
+        let sql = "SELECT current_setting('max_connections')::bigint \
+                   - current_setting('superuser_reserved_connections')::bigint";
+        let mut connection = self.primary().await?;
+        let tx = connection.begin(Purpose::Read).await?;
+        value(&tx.query(NAME, sql, &[]).await?, NAME).map(i64::cast_unsigned)
+    }
+
     /// Returns the number of connections to both servers together.
     pub fn status(&self) -> PoolStatus {
         let mut sum = PoolStatus::default();

@@ -7,6 +7,7 @@
 
 mod backup;
 mod history;
+mod last_backup;
 mod log;
 mod proposals;
 mod regions;

@@ -72,6 +72,7 @@ const KINDS: &[&str] = &[
     "note_version_read",
     "delete_join_token",
     "change_browser_sessions",
+    "note_backup",
     "note_rollouts",
     "note_silence",
     "steer_rollout",
@@ -115,6 +116,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::CreateEnrollmentToken { .. } => "create_enrollment_token",
         Proposal::DeleteEnrollmentToken { .. } => "delete_enrollment_token",
         Proposal::SweepTokens { .. } => "sweep_tokens",
+        Proposal::NoteBackup(..) => "note_backup",
         Proposal::NoteSnapshot(_) => "note_snapshot",
         Proposal::LeaderStart { .. } => "leader_start",
         Proposal::Tick { .. } => "tick",
@@ -439,6 +441,7 @@ fn proposals() -> Vec<Proposal> {
     all.extend(cluster::proposals());
     all.extend(changes::bounds());
     all.extend(changes::rollouts());
+    all.push(super::last_backup::proposal());
     all.extend(changes::records());
     all.push(super::silence::proposal());
     all.push(super::variables::proposal());

@@ -1,6 +1,7 @@
 //! Rows of every kind with every variant of the types in them, and the bytes of their keys.
 
 pub(crate) mod access;
+mod audit;
 mod cluster;
 pub(crate) mod rollouts;
 
@@ -48,6 +49,7 @@ const KINDS: &[&str] = &[
     "peer",
     "join_token",
     "cluster_head",
+    "last_backup",
     "member_note",
     "log_progress",
     "silence",
@@ -83,6 +85,7 @@ fn kind(row: &Row) -> &'static str {
         Row::Peer(_) => "peer",
         Row::JoinToken(_) => "join_token",
         Row::ClusterHead(_) => "cluster_head",
+        Row::LastBackup(_) => "last_backup",
         Row::MemberNote(_) => "member_note",
         Row::LogProgress(_) => "log_progress",
         Row::Silence(_) => "silence",
@@ -119,6 +122,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
         RowKey::Peer(_) => "peer",
         RowKey::JoinToken(_) => "join_token",
         RowKey::ClusterHead => "cluster_head",
+        RowKey::LastBackup => "last_backup",
         RowKey::MemberNote(_) => "member_note",
         RowKey::LogProgress => "log_progress",
         RowKey::Silence(_) => "silence",
@@ -377,43 +381,21 @@ fn rows() -> Vec<Row> {
         hash: [8; 32],
         first: 7,
     })));
-    rows.push(Row::Audit(Arc::new(audit_record(5))));
+    rows.push(Row::Audit(Arc::new(audit::record(5))));
     rows.push(Row::Downtime(Arc::new(Downtime {
         total_ms: 3_600_000,
         wall_ms: 1_700_000_000_000,
         at_ms: 5_000,
     })));
     rows.extend(rollouts::rollouts());
+    rows.push(Row::LastBackup(super::last_backup::RECORD));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
-    rows.extend(cluster::members());
-    rows.extend(cluster::progress());
+    rows.extend(cluster::members().into_iter().chain(cluster::progress()));
     rows.extend(rollouts::records());
     rows.extend(super::variables::rows());
     [rows, super::stages::rows(), super::regions::rows()].concat()
-}
-
-/// Returns a record whose texts have this many bytes.
-fn audit_record(bytes: usize) -> AuditRecord {
-    let text: Arc<str> = "x".repeat(bytes).into();
-    let mut record = AuditRecord {
-        seq: 300,
-        index: 1_000_000,
-        at_ms: 1_700_000_000_000,
-        deadline_ms: 5_000,
-        actor: text.clone(),
-        from: text.clone(),
-        request_id: text.clone(),
-        action: "group.put".into(),
-        target: text,
-        before: "null".into(),
-        after: "{\"priority\":5}".into(),
-        previous: [1; 32],
-        hash: [0; 32],
-    };
-    record.hash = record.digest();
-    record
 }
 
 #[test]
@@ -424,7 +406,7 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
         at_ms: u64::MAX,
         before: value.clone(),
         after: value,
-        ..audit_record(TEXT_BYTES_MAX)
+        ..audit::record(TEXT_BYTES_MAX)
     };
     let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("small");
     assert!(bytes.len() <= AuditRecord::BYTES_MAX, "{}", bytes.len());
@@ -481,6 +463,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Peer(NodeId(262)),
         RowKey::JoinToken("id".into()),
         RowKey::ClusterHead,
+        RowKey::LastBackup,
         RowKey::MemberNote(NodeId(263)),
         RowKey::LogProgress,
         RowKey::Silence(uid(8)),

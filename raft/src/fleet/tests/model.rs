@@ -3,10 +3,12 @@
 //! The reported rows are exactly those that changed, a rejection changes nothing, fences grow, finished deliveries do
 //! not change, and effects report every change.
 
+mod aims;
 mod cluster;
 
 use std::collections::BTreeMap;
 
+use self::aims::{aim_batch, aim_expansion, aim_marks};
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
@@ -360,55 +362,6 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     }
 }
 
-/// Makes marks refer to existing deliveries.
-fn aim_marks(marks: &mut MarkDeliveries, fleet: &Fleet) {
-    let fence_of = |uid| {
-        let session = fleet.agent_record(uid)?.session?;
-        Some(session.fence)
-    };
-    if let Some(node) = fleet.node(marks.node) {
-        marks.epoch = node.epoch;
-    }
-    for mark in &mut marks.marks {
-        if let MarkTo::Sent { fence, .. } = &mut mark.to {
-            *fence = fence_of(mark.agent).unwrap_or(*fence);
-        }
-    }
-}
-
-fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
-    let fence_of = |uid| {
-        let session = fleet.agent_record(uid)?.session?;
-        Some(session.fence)
-    };
-    if let Some(node) = fleet.node(batch.node) {
-        (batch.epoch, batch.number) = (node.epoch, node.batch + 1);
-    }
-    for op in &mut batch.ops {
-        match op {
-            SessionOp::Claim { uid, expect, .. }
-            | SessionOp::ClaimDescribed { uid, expect, .. } => *expect = fence_of(*uid),
-            SessionOp::Release { uid, fence, .. } => {
-                *fence = fence_of(*uid).unwrap_or(*fence);
-            }
-            SessionOp::Report { update, .. } => inject_failure(update, fleet),
-            SessionOp::Rename { .. } | SessionOp::Enroll { .. } => {}
-        }
-    }
-}
-
-fn aim_expansion(dispatch: &mut DispatchId, cursor: &mut Option<InstanceUid>, fleet: &Fleet) {
-    let Some(next) = fleet.expanding().next() else {
-        return;
-    };
-    *dispatch = next;
-    if let Some(found) = fleet.dispatch(next)
-        && let crate::records::DispatchState::Expanding { cursor: seen } = found.state
-    {
-        *cursor = seen;
-    }
-}
-
 /// Makes a random entry refer to existing objects, as a node that knows the fleet would.
 #[expect(clippy::too_many_lines, reason = "one line for each proposal")]
 pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
@@ -471,6 +424,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::SetMemberRole { .. }
         | Proposal::TransferLeader { .. }
         | Proposal::NoteProgress(_)
+        | Proposal::NoteBackup(..)
         | Proposal::NoteClock(_)
         | Proposal::ChangeBrowserSessions(..)
         | Proposal::ChangeRegion(_)

@@ -51,6 +51,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::CreateEnrollmentToken { .. } => "create enrollment token",
         Proposal::DeleteEnrollmentToken { .. } => "delete enrollment token",
         Proposal::SweepTokens { .. } => "sweep tokens",
+        Proposal::NoteBackup(..) => "note backup",
         Proposal::NoteSnapshot(_) => "note snapshot",
         Proposal::UnderLease { .. } => "under lease",
         Proposal::LeaderStart { .. } => "leader start",

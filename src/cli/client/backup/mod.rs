@@ -38,6 +38,13 @@ Examples:
     Inspect(BackupFileArgs),
 }
 
+impl BackupCommand {
+    /// Returns whether the command reads a stopped node instead of connecting to one.
+    pub(super) fn reads_data_dir(&self) -> bool {
+        matches!(self, Self::Save(args) if args.offline)
+    }
+}
+
 /// Arguments of `backup save`.
 #[derive(Debug, clap::Args)]
 pub struct SaveArgs {
@@ -46,6 +53,9 @@ pub struct SaveArgs {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
+    /// Read the data directory of a stopped node, which needs no quorum
+    #[arg(long)]
+    offline: bool,
 }
 
 /// An existing backup file.
@@ -71,6 +81,9 @@ pub(super) fn run_offline(
     process: &ProcessContext,
 ) -> Option<Result<(), CliError>> {
     match command {
+        BackupCommand::Save(args) if args.offline => {
+            Some(save::run_offline(args, source, output, process))
+        }
         BackupCommand::Save(_) => None,
         BackupCommand::Inspect(args) => Some(inspect::run(args, output)),
         BackupCommand::Restore(args) => Some(restore::run(args, source, output, process)),

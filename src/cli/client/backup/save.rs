@@ -7,18 +7,22 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{BACKUP, SaveArgs, describe};
-use crate::cli::CliError;
+use crate::cli::args::SourceArgs;
 use crate::cli::client::CommandContext;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::note;
+use crate::cli::client::output::{Output, note};
 use crate::cli::client::text::cell;
-use crate::entropy;
+use crate::cli::{CliError, ProcessContext, files, sources};
+use crate::clock::SystemClock;
+use crate::node::recover::StoppedNode;
+use crate::{config, entropy};
 
 /// Maximum number of attempts if the snapshot disappears or the download is interrupted.
 const TRIES: u32 = 3;
@@ -40,6 +44,30 @@ pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(),
             Err(error) => return Err(error.into()),
         }
     };
+    finish(partial, args, context.output)
+}
+
+/// Saves the data directory that `serve` would use with the same options.
+pub(super) fn run_offline(
+    args: &SaveArgs,
+    source: &SourceArgs,
+    output: Output,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
+    refuse_existing(args)?;
+    files::restrict_umask();
+    let config = config::load(&sources(source.clone(), process))?.config;
+    let node =
+        StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
+    let partial = PartialFile::create(&args.file)?;
+    node.save(&partial.file, SystemClock.wall_ms())
+        .map_err(write_error(&args.file))?;
+    finish(partial, args, output)
+}
+
+/// Verifies the temporary file, renames it and prints its summary.
+fn finish(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
+    let path = &args.file;
     let file = File::open(&partial.path).map_err(write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
@@ -47,7 +75,11 @@ pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(),
     let summary = reader.summary().map_err(backup_error)?;
     refuse_existing(args)?;
     partial.persist(path)?;
-    context.show(&describe(path, &header, &summary), BACKUP)
+    output.show(
+        &describe(path, &header, &summary),
+        BACKUP,
+        SystemClock.wall_ms(),
+    )
 }
 
 fn refuse_existing(args: &SaveArgs) -> Result<(), ClientError> {

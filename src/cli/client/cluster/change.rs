@@ -104,9 +104,21 @@ const LEADER: Renderers = Renderers {
 
 const LEVEL: Renderers = Renderers {
     text: |response, _| {
+        let level = cell(response, "/feature_level");
+        let lines = items(response, "irreversible").iter();
+        let lines: Vec<String> = lines.map(|line| cell(line, "")).collect();
+        if lines.is_empty() {
+            return format!("the feature level is {level}, the highest that every node supports\n");
+        }
+        let verb = if response["dry_run"] == true {
+            "would rise"
+        } else {
+            "has risen"
+        };
         format!(
-            "the feature level is {}\n",
-            cell(response, "/feature_level")
+            "the feature level {verb} from {} to {level}; this cannot be undone:\n  {}\n",
+            cell(response, "/previous_level"),
+            lines.join("\n  ")
         )
     },
     names: |response| vec![cell(response, "/feature_level")],
@@ -188,8 +200,9 @@ pub(super) async fn transfer_leader(
     send_and_show(context, call, body, LEADER).await
 }
 
-pub(super) async fn finalize(context: &CommandContext) -> Result<(), CliError> {
+pub(super) async fn finalize(context: &CommandContext, dry_run: bool) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
+    let call = call.with("dry_run", dry_run.then_some(true));
     send_and_show(context, call, json!({}), LEVEL).await
 }
 

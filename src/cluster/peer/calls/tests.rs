@@ -16,7 +16,7 @@ fn position() -> Position {
     }
 }
 
-fn calls() -> [PeerCall; 9] {
+fn calls() -> [PeerCall; 10] {
     let raft = serde_json::from_value(json!("ReadIndex")).expect("a request");
     let hello = Hello {
         version: "1.2".into(),
@@ -64,10 +64,18 @@ fn calls() -> [PeerCall; 9] {
             limit: 300,
         }),
         PeerCall::AnnounceAddress("a:1".into()),
+        PeerCall::Usage,
     ]
 }
 
-fn answers() -> [PeerAnswer; 17] {
+fn usage() -> NodeUsage {
+    NodeUsage {
+        wall_ms: 7,
+        readings: vec![super::super::Reading::new("a", 1, 2)],
+    }
+}
+
+fn answers() -> [PeerAnswer; 18] {
     let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("a response");
     let hello = Hello {
         version: "1.2".into(),
@@ -129,6 +137,7 @@ fn answers() -> [PeerAnswer; 17] {
             next: Some(position()),
         }),
         PeerAnswer::Members(vec![member]),
+        PeerAnswer::Usage(Some(usage())),
     ]
 }
 
@@ -147,7 +156,7 @@ fn the_encoding_of_calls_and_responses_is_stable() {
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
-const CALLS: [&str; 9] = [
+const CALLS: [&str; 10] = [
     "0007",
     "0103312e3202010300",
     "02010101010101010101010101010101010101010101010101010101010101010103613a31016e03312e320201fb2c01",
@@ -157,8 +166,9 @@ const CALLS: [&str; 9] = [
     "06036b65790373696703613a31016e03312e320201fb2c01",
     "07100000000000000000000000000000000501fb2c0100010201fb2c010701fb2c01",
     "0803613a31",
+    "09",
 ];
-const ANSWERS: [&str; 17] = [
+const ANSWERS: [&str; 18] = [
     "00070005",
     "0103312e3202000101",
     "020004030101020202020202020202020202020202020202020202020202020202020202020203613a31",
@@ -176,6 +186,7 @@ const ANSWERS: [&str; 17] = [
     "070304",
     "0801fb2c01070101fb2c0106027b7d01fb2c010701",
     "090101020202020202020202020202020202020202020202020202020202020202020203613a31",
+    "0a01070101610102",
 ];
 
 #[test]

@@ -1,0 +1,56 @@
+//! Points generated batches and deliveries at what the fleet holds.
+
+use super::*;
+
+/// Makes marks refer to existing deliveries.
+pub(super) fn aim_marks(marks: &mut MarkDeliveries, fleet: &Fleet) {
+    let fence_of = |uid| {
+        let session = fleet.agent_record(uid)?.session?;
+        Some(session.fence)
+    };
+    if let Some(node) = fleet.node(marks.node) {
+        marks.epoch = node.epoch;
+    }
+    for mark in &mut marks.marks {
+        if let MarkTo::Sent { fence, .. } = &mut mark.to {
+            *fence = fence_of(mark.agent).unwrap_or(*fence);
+        }
+    }
+}
+
+pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
+    let fence_of = |uid| {
+        let session = fleet.agent_record(uid)?.session?;
+        Some(session.fence)
+    };
+    if let Some(node) = fleet.node(batch.node) {
+        (batch.epoch, batch.number) = (node.epoch, node.batch + 1);
+    }
+    for op in &mut batch.ops {
+        match op {
+            SessionOp::Claim { uid, expect, .. }
+            | SessionOp::ClaimDescribed { uid, expect, .. } => *expect = fence_of(*uid),
+            SessionOp::Release { uid, fence, .. } => {
+                *fence = fence_of(*uid).unwrap_or(*fence);
+            }
+            SessionOp::Report { update, .. } => inject_failure(update, fleet),
+            SessionOp::Rename { .. } | SessionOp::Enroll { .. } => {}
+        }
+    }
+}
+
+pub(super) fn aim_expansion(
+    dispatch: &mut DispatchId,
+    cursor: &mut Option<InstanceUid>,
+    fleet: &Fleet,
+) {
+    let Some(next) = fleet.expanding().next() else {
+        return;
+    };
+    *dispatch = next;
+    if let Some(found) = fleet.dispatch(next)
+        && let crate::records::DispatchState::Expanding { cursor: seen } = found.state
+    {
+        *cursor = seen;
+    }
+}

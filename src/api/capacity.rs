@@ -1,0 +1,194 @@
+//! `GET /capacity`: compares the usage of each resource with its limit, on the node that is closest to it.
+
+use axum::Json;
+use axum::extract::State;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::Api;
+use super::backend::ProposeError;
+use super::backup_age::BackupAge;
+use super::cluster::NoQuery;
+use super::extract::QueryParams;
+use super::openapi::Operation;
+use super::problem::{Code, Problem};
+use crate::cluster::peer::Reading;
+
+/// A limited resource; see [`CapacityItem`].
+struct Resource {
+    name: &'static str,
+    unit: &'static str,
+    knob: &'static str,
+    advice: &'static str,
+}
+
+const RESOURCES: &[Resource] = &[
+    Resource {
+        name: "sessions",
+        unit: "sessions",
+        knob: "opamp.max_connections",
+        advice: "Raise it together with the open-file limit, or add nodes.",
+    },
+    Resource {
+        name: "agents",
+        unit: "agents",
+        knob: "agents.max",
+        advice: "Raise it, or lower agents.forget_after_seconds.",
+    },
+    Resource {
+        name: "memory",
+        unit: "bytes",
+        knob: "node.memory_limit_bytes",
+        advice: "Give the node more memory. More nodes spread sessions, but not records.",
+    },
+    Resource {
+        name: "files",
+        unit: "files",
+        knob: "LimitNOFILE",
+        advice: "Raise the open-file limit of the process, or add nodes.",
+    },
+    Resource {
+        name: "log",
+        unit: "entries",
+        knob: "cluster.log_max_entries",
+        advice: "Repair or remove the member that lags. Above the limit, it needs a snapshot.",
+    },
+    Resource {
+        name: "disk",
+        unit: "bytes",
+        knob: "node.data_dir",
+        advice: "Enlarge the disk, or lower history.spool_max_bytes.",
+    },
+    Resource {
+        name: "report_lag",
+        unit: "seconds",
+        knob: "nodes",
+        advice: "Look for agents in a crash loop and for a slow disk. Otherwise, add nodes.",
+    },
+    Resource {
+        name: "postgres_lag",
+        unit: "seconds",
+        knob: "history.spool_max_bytes",
+        advice: "Repair or enlarge Postgres. A larger spool bridges a longer outage.",
+    },
+    Resource {
+        name: "postgres_connections",
+        unit: "connections",
+        knob: "postgres.max_pool_size",
+        advice: "Lower it, or raise max_connections in Postgres.",
+    },
+    Resource {
+        name: "clock_skew",
+        unit: "seconds",
+        knob: "NTP",
+        advice: "Synchronize the clocks of this node and of the one that answered.",
+    },
+    Resource {
+        name: "backup_age",
+        unit: "seconds",
+        knob: "backup.interval_seconds",
+        advice: "Set backup.directory or backup.s3. The holder of the backup lease logs failures.",
+    },
+];
+
+/// The distance of the cluster from its limits.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Capacity {
+    /// One item for each resource.
+    items: Vec<CapacityItem>,
+    /// The members that are not included.
+    incomplete: Vec<UnmeasuredNode>,
+}
+
+/// The usage of a resource. The numbers are null if it is not configured or cannot be measured.
+#[derive(Debug, Serialize, ToSchema)]
+struct CapacityItem {
+    #[schema(example = "sessions")]
+    name: &'static str,
+    used: Option<u64>,
+    limit: Option<u64>,
+    /// The unit of `used` and `limit`.
+    unit: &'static str,
+    /// `used` divided by `limit`. It can exceed 1.
+    share: Option<f64>,
+    /// The node that reported the highest share.
+    node_id: Option<u64>,
+    /// The configuration key or other setting to look at.
+    knob: &'static str,
+    /// The next step if the share is high.
+    advice: &'static str,
+}
+
+/// A member that did not report its usage.
+#[derive(Debug, Serialize, ToSchema)]
+struct UnmeasuredNode {
+    node_id: u64,
+    reason: String,
+}
+
+/// Returns the OpenAPI operation of this module.
+pub(crate) fn operation() -> Operation {
+    Operation::get(
+        "/api/v1/capacity",
+        "show_capacity",
+        "Compare resource usage with its limits",
+    )
+    .tag("cluster")
+    .description("Asks every member and waits at most four seconds. Also works without a leader.")
+    .query::<NoQuery>()
+    .response::<Capacity>(200, "The usage of each resource")
+    .errors(&[Code::Unavailable])
+}
+
+/// `GET /capacity`.
+pub(crate) async fn show(
+    State(api): State<Api>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+) -> Result<Json<Capacity>, Problem> {
+    let starting = || ProposeError::Unavailable("the node is starting".to_owned());
+    let usage = api.backend.usage().await.ok_or_else(starting)?;
+    let (mut readings, mut incomplete) = (Vec::new(), Vec::new());
+    for (node, result) in usage {
+        match result {
+            Ok(measured) => {
+                readings.extend(measured.into_iter().map(|reading| (Some(node.0), reading)))
+            }
+            Err(reason) => incomplete.push(UnmeasuredNode {
+                node_id: node.0,
+                reason,
+            }),
+        }
+    }
+    if let Some(BackupAge { age, max }) = BackupAge::of(&api) {
+        readings.push((
+            None,
+            Reading::new("backup_age", age.as_secs(), max.as_secs()),
+        ));
+    }
+    let items = RESOURCES
+        .iter()
+        .map(|resource| item(resource, &readings))
+        .collect();
+    Ok(Json(Capacity { items, incomplete }))
+}
+
+fn item(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
+    let share = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
+    let readings = readings
+        .iter()
+        .filter(|(_, reading)| reading.name == resource.name)
+        .map(|(node, reading)| (*node, reading));
+    let (node_id, highest) = readings
+        .max_by(|a, b| share(a.1).total_cmp(&share(b.1)))
+        .unzip();
+    CapacityItem {
+        name: resource.name,
+        used: highest.map(|reading| reading.used),
+        limit: highest.map(|reading| reading.limit),
+        unit: resource.unit,
+        share: highest.map(share),
+        node_id: node_id.flatten(),
+        knob: resource.knob,
+        advice: resource.advice,
+    }
+}

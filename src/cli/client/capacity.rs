@@ -1,0 +1,92 @@
+//! `ampora check capacity`: shows how far the cluster is from each limit.
+
+use indicatif::HumanBytes;
+use serde_json::Value;
+
+use super::http::Call;
+use super::output::Renderers;
+use super::text::{RenderOptions, cell, items, table};
+use super::with_node;
+use crate::cli::args::ConnectionArgs;
+use crate::cli::{CliError, ProcessContext};
+
+/// The share of a limit above which the check fails.
+const SHARE_MAX: f64 = 0.8;
+
+const VIEW: Renderers = Renderers {
+    text,
+    names: |response| {
+        near_limit(response)
+            .map(|item| cell(item, "/name"))
+            .collect()
+    },
+};
+
+/// Prints the usage of each resource.
+///
+/// # Errors
+/// Fails if the request fails, a member is not included, or a resource is close to its limit.
+pub(in crate::cli) fn check_capacity(
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
+    with_node(connection, process, async |context| {
+        let response = context.client.get(Call::get(&["capacity"])).await?;
+        context.show(&response, VIEW)?;
+        let names = (VIEW.names)(&response).join(", ");
+        if names.is_empty() {
+            return match items(&response, "incomplete") {
+                [] => Ok(()),
+                _ => Err(CliError::Failed("not every node was measured".to_owned())),
+            };
+        }
+        Err(CliError::Failed(format!(
+            "above {} of the limit: {names}",
+            percent(SHARE_MAX)
+        )))
+    })
+}
+
+/// Returns the resources that are close to their limits.
+fn near_limit(response: &Value) -> impl Iterator<Item = &Value> {
+    items(response, "items")
+        .iter()
+        .filter(|item| item["share"].as_f64() > Some(SHARE_MAX))
+}
+
+fn percent(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
+}
+
+fn text(response: &Value, _: &RenderOptions) -> String {
+    let rows = items(response, "items").iter().map(|item| {
+        let amount = |field: &str| match (item[field].as_u64(), item["unit"].as_str()) {
+            (None, _) => "-".to_owned(),
+            (Some(bytes), Some("bytes")) => HumanBytes(bytes).to_string(),
+            (Some(seconds), Some("seconds")) => format!("{seconds} s"),
+            (Some(count), _) => count.to_string(),
+        };
+        let share = item["share"]
+            .as_f64()
+            .map_or_else(|| "-".to_owned(), percent);
+        vec![
+            cell(item, "/name"),
+            amount("used"),
+            amount("limit"),
+            share,
+            cell(item, "/node_id"),
+            cell(item, "/knob"),
+        ]
+    });
+    let head = ["RESOURCE", "USED", "LIMIT", "SHARE", "NODE", "KNOB"];
+    let mut text = table(&head, rows.collect(), "nothing was measured");
+    for item in near_limit(response) {
+        let [name, knob, advice] = ["/name", "/knob", "/advice"].map(|field| cell(item, field));
+        text.push_str(&format!("\n{name} ({knob}): {advice}\n"));
+    }
+    for node in items(response, "incomplete") {
+        let [id, reason] = ["/node_id", "/reason"].map(|field| cell(node, field));
+        text.push_str(&format!("\nnode {id} is not included: {reason}\n"));
+    }
+    text
+}

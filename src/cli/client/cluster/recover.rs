@@ -1,0 +1,129 @@
+//! `ampora cluster recover`: reports what a stopped member has and may lack, and makes it a cluster of one.
+
+use ampora_raft::time::Clock;
+use serde_json::{Value, json};
+
+use crate::cli::args::ConnectionArgs;
+use crate::cli::client::output::Renderers;
+use crate::cli::client::text::{RenderOptions, card, cell, found, items};
+use crate::cli::client::{output, runtime};
+use crate::cli::{CliError, ProcessContext, files, sources};
+use crate::clock::{SystemClock, rfc3339};
+use crate::node::recover::StoppedNode;
+use crate::{config, entropy};
+
+/// Arguments of `cluster recover`. One of them is required.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub struct RecoverArgs {
+    /// Only show what this node has, and what may be lost
+    #[arg(long)]
+    dry_run: bool,
+    /// Accept these losses and recover
+    #[arg(long)]
+    yes: bool,
+}
+
+const LOSSES: [&str; 5] = [
+    "Changes that the others accepted after this node's last entry. Agents return to the configurations in this log.",
+    "Revocations among those changes: such tokens are valid again.",
+    "Queued restarts and messages, which end as outcome_unknown.",
+    "Join tokens, browser sessions, and the admin.token of every other node.",
+    "History that only the other nodes have.",
+];
+
+const VIEW: Renderers = Renderers {
+    text,
+    names: |report| vec![cell(report, "/cluster_id")],
+};
+
+pub(in crate::cli::client) fn run(
+    args: RecoverArgs,
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+) -> Result<(), CliError> {
+    if connection.client.url.is_some() || connection.client.region.is_some() {
+        return Err(CliError::Usage(
+            "`cluster recover` works on a local data directory: leave out --url and --region",
+        ));
+    }
+    files::restrict_umask();
+    let output = output(&connection, process);
+    let config = config::load(&sources(connection.source, process))?.config;
+    let failed = |error| CliError::Failed(format!("cannot recover: {error:#}"));
+    let runtime = runtime()?;
+    let opened = runtime.block_on(StoppedNode::open_survivor(&config));
+    runtime.shutdown_background();
+    let survivor = opened.map_err(failed)?;
+    let (mut report, now_ms) = (describe(&survivor), SystemClock.wall_ms());
+    if args.yes {
+        let lineage = u128::from_be_bytes(entropy::bytes());
+        let aside = survivor.recover(lineage, now_ms).map_err(failed)?;
+        report["cluster_id"] = json!(format!("{lineage:032x}"));
+        report["set_aside"] = json!(aside.display().to_string());
+    }
+    output.show(&report, VIEW, now_ms)
+}
+
+fn describe(survivor: &StoppedNode) -> Value {
+    let (fleet, end) = (&survivor.state.fleet, &survivor.state.end);
+    let others = fleet.peers().filter(|peer| peer.id != survivor.node);
+    let others = others.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
+    let clock = fleet.downtime();
+    let last_ms = clock.wall_ms + fleet.meta().time_ms.saturating_sub(clock.at_ms);
+    json!({
+        "node_id": survivor.node.0,
+        "previous_cluster_id": format!("{:032x}", fleet.meta().lineage),
+        "term": end.term,
+        "last_log_index": end.index,
+        "last_entry_at": rfc3339(last_ms),
+        "unconfirmed_entries": end.unconfirmed,
+        "agents": fleet.agents_len(),
+        "removed_nodes": Vec::from_iter(others),
+        "may_be_lost": LOSSES,
+    })
+}
+
+fn text(report: &Value, _: &RenderOptions) -> String {
+    let field = |pointer| cell(report, pointer);
+    let others = items(report, "removed_nodes")
+        .iter()
+        .map(|node| format!("node {} at {}", cell(node, "/id"), cell(node, "/address")));
+    let head = card(&[
+        (
+            "survivor",
+            format!(
+                "node {} of {}",
+                field("/node_id"),
+                field("/previous_cluster_id")
+            ),
+        ),
+        (
+            "log",
+            format!(
+                "term {}, index {}",
+                field("/term"),
+                field("/last_log_index")
+            ),
+        ),
+        ("last entry", field("/last_entry_at")),
+        (
+            "unconfirmed",
+            format!("{} entries, which are kept", field("/unconfirmed_entries")),
+        ),
+        ("agents", field("/agents")),
+        ("removes", Vec::from_iter(others).join("\n")),
+        ("may be lost", LOSSES.join("\n")),
+    ]);
+    match found(report, "/cluster_id") {
+        Some(cluster) => format!(
+            "{head}\nThis node is now the only member of cluster {cluster}.\n\
+             Its previous state is in {}.\n\
+             Start it as before, and add nodes with empty data directories.\n",
+            field("/set_aside")
+        ),
+        None => format!(
+            "{head}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"
+        ),
+    }
+}

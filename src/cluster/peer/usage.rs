@@ -1,0 +1,35 @@
+//! The resource usage that nodes report to each other.
+
+use serde::{Deserialize, Serialize};
+
+/// The resource usage of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUsage {
+    /// The wall clock of the node when it answered.
+    pub wall_ms: u64,
+    /// The resources that it could measure.
+    pub readings: Vec<Reading>,
+}
+
+/// The usage of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reading {
+    /// The name in `GET /capacity`. A node ignores names that it does not know.
+    pub name: String,
+    /// The amount in use.
+    pub used: u64,
+    /// The limit, in the same unit.
+    pub limit: u64,
+}
+
+impl Reading {
+    /// Creates a reading.
+    #[must_use]
+    pub fn new(name: &str, used: u64, limit: u64) -> Self {
+        Self {
+            name: name.to_owned(),
+            used,
+            limit,
+        }
+    }
+}

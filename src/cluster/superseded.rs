@@ -1,0 +1,98 @@
+//! Stops members of a cluster that was recovered without them.
+//!
+//! Such members can still be a majority of their old cluster, so a quorum proves nothing. The survivor keeps its key
+//! and answers them with a removal notice that names the new cluster. A member asks all peers before it starts, and
+//! later those that it has lost. It stores the notice, so that it also stays down while the survivor is away.
+
+use std::path::Path;
+use std::time::Duration;
+
+use ampora_raft::consensus::Consensus;
+use ampora_raft::ids::NodeId;
+use futures_util::future::join_all;
+
+use super::identity::{NodeIdentity, replace};
+use super::join::hello_request;
+use super::peer::removal_at;
+use super::peering::Peering;
+
+/// The file that closes a data directory.
+const FILE: &str = "superseded.json";
+
+/// The interval between rounds, and the timeout of each call.
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// The cluster of this node was recovered on another node.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the cluster was recovered without this node (see {FILE}): join with an empty data directory; \
+     `ampora backup save --offline` can still read this one"
+)]
+pub struct Superseded;
+
+impl Superseded {
+    /// Looks for a stored notice.
+    ///
+    /// # Errors
+    /// Fails if there is one.
+    pub fn check(data_dir: &Path) -> Result<(), Self> {
+        if data_dir.join(FILE).is_file() {
+            Err(Self)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Asks the selected peers, and stores their notice.
+    ///
+    /// # Errors
+    /// Fails if one of them has recovered the cluster.
+    pub async fn ask(
+        peering: &Peering,
+        identity: NodeIdentity,
+        is_selected: impl Fn(NodeId) -> bool,
+    ) -> Result<(), Self> {
+        let Some(cluster) = identity.cluster else {
+            return Ok(());
+        };
+        let mut peers = peering.endpoints();
+        peers.retain(|node, _| *node != identity.node && is_selected(*node));
+        let calls = peers.into_iter().map(|(node, peer)| async move {
+            let notice = removal_at(&peer, &peering.key, hello_request(cluster), PERIOD).await?;
+            (notice.node == identity.node && notice.cluster_id != cluster)
+                .then_some((node, notice.cluster_id))
+        });
+        let Some((survivor, successor)) = join_all(calls).await.into_iter().flatten().next() else {
+            return Ok(());
+        };
+        let notice =
+            serde_json::json!({"node_id": survivor.0, "cluster_id": format!("{successor:032x}")});
+        tracing::error!(
+            peer.id = survivor.0,
+            "another node has recovered the cluster without this one"
+        );
+        if let Err(error) = replace(
+            &peering.data_dir().join(FILE),
+            notice.to_string().as_bytes(),
+        ) {
+            tracing::error!(%error, "{FILE} could not be written");
+        }
+        Err(Self)
+    }
+
+    /// Completes when a peer reports that it has recovered the cluster.
+    pub(super) async fn wait(peering: &Peering, consensus: &Consensus, node: NodeId) {
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            let (view, has_quorum) = (consensus.view(), consensus.status().quorum);
+            let cluster = Some(view.fleet.meta().lineage).filter(|lineage| *lineage != 0);
+            let is_lost = |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
+            if Self::ask(peering, NodeIdentity { node, cluster }, is_lost)
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! A directory as the destination of backups. It is never created, because a missing one may be a missing mount.
+
+use std::path::Path;
+
+use anyhow::Context;
+use tokio::fs::{self, File};
+
+use super::{Destination, PreparedBackup};
+
+/// The end of the name of a file that is being written.
+const PARTIAL: &str = ".partial";
+
+pub(super) struct Directory<'a>(pub(super) &'a Path);
+
+impl Destination for Directory<'_> {
+    async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()> {
+        let partial = self.0.join(format!("{name}{PARTIAL}"));
+        let write = async {
+            // A node that stopped during a backup has left its file behind.
+            let (cluster, _) = name.rsplit_once('-').context("the name has no index")?;
+            for other in self.list(cluster).await? {
+                if other.ends_with(PARTIAL) {
+                    self.delete(&other).await?;
+                }
+            }
+            let mut file = File::create_new(&partial).await?;
+            tokio::io::copy(&mut File::from_std(backup.file), &mut file).await?;
+            file.sync_all().await?;
+            fs::rename(&partial, self.0.join(name)).await?;
+            anyhow::Ok(File::open(self.0).await?.sync_all().await?)
+        };
+        let written = write.await;
+        if written.is_err() {
+            drop(fs::remove_file(&partial).await);
+        }
+        written.with_context(|| format!("cannot write to {}", self.0.display()))
+    }
+
+    async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
+        let (mut entries, mut names) = (fs::read_dir(self.0).await?, Vec::new());
+        while let Some(entry) = entries.next_entry().await? {
+            let name = entry.file_name().into_string().ok();
+            names.extend(name.filter(|name| name.starts_with(prefix)));
+        }
+        Ok(names)
+    }
+
+    async fn delete(&self, name: &str) -> anyhow::Result<()> {
+        Ok(fs::remove_file(self.0.join(name)).await?)
+    }
+}

@@ -1,0 +1,255 @@
+//! Measures this node's resource usage, and collects that of the other members.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::consensus::RaftStatus;
+use ampora_raft::fleet::SCALE_LEVEL;
+use ampora_raft::records::Peer;
+use ampora_storage::disk::Disk;
+use futures_util::future::join_all;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use crate::agents::server::AgentServer;
+use crate::api::backend::ClusterUsage;
+use crate::cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
+use crate::config::Config;
+use crate::history::reader::HistoryReader;
+use crate::tasks::Tasks;
+
+/// The time limit for measuring one member.
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Limits concurrent measurements, each of which scans the fleet.
+static MEASUREMENTS: Semaphore = Semaphore::const_new(4);
+
+/// The time limit for Postgres.
+const POSTGRES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The threshold of the alert `AmporaReportsDelayed`.
+const REPORT_LAG_SECONDS_MAX: u64 = 30;
+
+/// The threshold of the alert `AmporaHistoryDelayed`.
+const POSTGRES_LAG_SECONDS_MAX: u64 = 300;
+
+/// The difference above which consensus distrusts a clock.
+const SKEW_SECONDS_MAX: u64 = 60;
+
+/// Measures the resource usage of a running node.
+#[derive(Debug)]
+pub(super) struct UsageMeter {
+    config: Config,
+    server: Arc<AgentServer>,
+    history: Arc<HistoryReader>,
+    /// The main runtime. Calls of peers arrive on that of Raft, which must not host connections to Postgres.
+    runtime: Handle,
+}
+
+impl UsageMeter {
+    pub(super) fn new(
+        config: &Config,
+        server: &Arc<AgentServer>,
+        history: &Arc<HistoryReader>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: config.clone(),
+            server: server.clone(),
+            history: history.clone(),
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Measures all members.
+    pub(super) async fn cluster(self: &Arc<Self>) -> ClusterUsage {
+        let (own, view) = (self.history.node, self.server.consensus.view());
+        let others: Vec<Peer> = view
+            .fleet
+            .peers()
+            .filter(|peer| peer.id != own)
+            .map(|peer| (**peer).clone())
+            .collect();
+        let (local, remote) = tokio::join!(
+            tokio::time::timeout(NODE_TIMEOUT, self.local()),
+            join_all(others.iter().map(|peer| self.remote(peer)))
+        );
+        let local = local
+            .ok()
+            .flatten()
+            .map(|usage| usage.readings)
+            .ok_or_else(|| "it could not be measured".to_owned());
+        let remote = others.iter().map(|peer| peer.id).zip(remote);
+        remote.chain([(own, local)]).collect()
+    }
+
+    async fn remote(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
+        if peer.level < SCALE_LEVEL {
+            return Err("it runs an older version".to_owned());
+        }
+        let before_ms = self.server.clock.wall_ms();
+        let answer = self
+            .history
+            .others
+            .request(peer.id, &PeerCall::Usage, NODE_TIMEOUT)
+            .await;
+        let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
+            return Err("it is starting or overloaded".to_owned());
+        };
+        // The duration of the call does not count as skew.
+        let ahead_ms = usage.wall_ms.saturating_sub(self.server.clock.wall_ms());
+        let skew_ms = ahead_ms.max(before_ms.saturating_sub(usage.wall_ms));
+        usage
+            .readings
+            .push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
+        Ok(usage.readings)
+    }
+
+    /// Measures this node.
+    pub(super) async fn local(self: &Arc<Self>) -> Option<NodeUsage> {
+        let meter = self.clone();
+        let permit = MEASUREMENTS.acquire().await.ok()?;
+        let measure = self.runtime.spawn(async move {
+            let connections = meter.postgres_connections().await;
+            let _permit = permit;
+            Tasks::new()
+                .spawn_blocking(move || meter.readings().chain(connections).collect())
+                .await
+        });
+        let readings = measure.await.ok()?.ok()?;
+        Some(NodeUsage {
+            wall_ms: self.server.clock.wall_ms(),
+            readings,
+        })
+    }
+
+    /// Scans the fleet and reads files.
+    fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
+        let (config, server) = (&self.config, &self.server);
+        let (fleet, status) = (&server.consensus.view().fleet, server.consensus.status());
+        let sessions = fleet
+            .agent_records(None)
+            .filter_map(|agent| fleet.valid_session(agent));
+        let sessions = sessions
+            .filter(|session| session.node == status.node)
+            .count();
+        let process = metrics_process::collector::collect();
+        let memory_max = memory_limits(Path::new("/"))
+            .into_iter()
+            .chain(config.node.memory_limit_bytes)
+            .min();
+        let disk = Disk::new(&config.node.data_dir, None)
+            .state()
+            .ok()
+            .map(|disk| {
+                let size = disk.used_bytes + disk.free_bytes;
+                (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
+            });
+        let report_lag = server.batches.lag_ms(server.clock.boot_ms()) / 1000;
+        let entries_max = config.cluster.log.entries;
+        let readings = [
+            (
+                "sessions",
+                Some((sessions as u64, config.opamp.max_connections.into())),
+            ),
+            (
+                "agents",
+                Some((fleet.agents_len() as u64, config.agents.max.into())),
+            ),
+            ("memory", process.resident_memory_bytes.zip(memory_max)),
+            ("files", process.open_fds.zip(process.max_fds)),
+            (
+                "log",
+                needed_entries(&status, entries_max).zip(Some(entries_max)),
+            ),
+            ("disk", disk),
+            ("report_lag", Some((report_lag, REPORT_LAG_SECONDS_MAX))),
+            (
+                "postgres_lag",
+                self.postgres_lag_seconds()
+                    .zip(Some(POSTGRES_LAG_SECONDS_MAX)),
+            ),
+        ];
+        readings.into_iter().filter_map(|(name, reading)| {
+            reading.map(|(used, limit)| Reading::new(name, used, limit))
+        })
+    }
+
+    fn postgres_lag_seconds(&self) -> Option<u64> {
+        self.config.postgres.url.as_ref()?;
+        let now_ms = self.server.clock.wall_ms();
+        let oldest_ms = self.history.spool.oldest_at_ms().ok()?;
+        Some(now_ms.saturating_sub(oldest_ms.unwrap_or(now_ms)) / 1000)
+    }
+
+    async fn postgres_connections(&self) -> Option<Reading> {
+        let query = self.history.external.as_ref()?.servers.max_connections();
+        let limit = tokio::time::timeout(POSTGRES_TIMEOUT, query)
+            .await
+            .ok()?
+            .ok()?;
+        let status = self.server.consensus.status();
+        let nodes = (status.voters.len() + status.learners.len()) as u64;
+        let used = nodes * u64::from(self.config.postgres.max_pool_size);
+        Some(Reading::new("postgres_connections", used, limit))
+    }
+}
+
+/// Returns the number of entries that the slowest member still needs. Only the leader knows it.
+fn needed_entries(status: &RaftStatus, entries_max: u64) -> Option<u64> {
+    let slowest = status.matched.iter().map(|(_, index)| *index).min()?;
+    let needed = status.last_log_index.saturating_sub(slowest);
+    // The limit in bytes can end the log earlier.
+    Some(if slowest < status.purged_index {
+        needed.max(entries_max)
+    } else {
+        needed
+    })
+}
+
+/// Returns the memory of the machine, and the limits of this process's control groups and their ancestors, in bytes.
+fn memory_limits(root: &Path) -> Vec<u64> {
+    let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
+    let machine = read("proc/meminfo".as_ref())
+        .strip_prefix("MemTotal:")
+        .and_then(number);
+    let mut limits = Vec::from_iter(machine.map(|kib| kib * 1024));
+    for line in read("proc/self/cgroup".as_ref()).lines() {
+        let (mount, file, group) = match line.split_once(":/") {
+            Some(("0:", group)) => ("sys/fs/cgroup", "memory.max", group),
+            Some((head, group)) if head.ends_with(":memory") => {
+                ("sys/fs/cgroup/memory", "memory.limit_in_bytes", group)
+            }
+            Some(_) | None => continue,
+        };
+        let groups = Path::new(group).ancestors();
+        limits.extend(
+            groups.filter_map(|group| number(&read(&Path::new(mount).join(group).join(file)))),
+        );
+    }
+    limits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_limited_by_the_machine_and_by_every_enclosing_control_group() {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [
+            ("proc/meminfo", "MemTotal:   8 kB\nMemFree: 1 kB\n"),
+            ("proc/self/cgroup", "3:cpu:/a\n2:memory:/pod\n0::/a/b\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "700\n"),
+            ("sys/fs/cgroup/a/b/memory.max", "max\n"),
+            ("sys/fs/cgroup/a/memory.max", "500\n"),
+        ] {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        assert_eq!(memory_limits(root.path()), [8192, 700, 500]);
+    }
+}

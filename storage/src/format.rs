@@ -1,0 +1,39 @@
+//! The `format` file, which keeps programs out of a data directory that they cannot read.
+//!
+//! The format is 1 up to feature level 4, and equals the level from then on. A remark after the number names the
+//! version that is needed. Older programs cannot know that version, but they print the remark.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::Path;
+
+use ampora_raft::fleet::{SCALE_LEVEL, first_version};
+
+/// Start of the file.
+pub(crate) const FORMAT_NAME: &str = "ampora data";
+
+/// Temporary name of the file while it is written.
+pub(crate) const FORMAT_NEW: &str = "format.new";
+
+/// Writes the file of a new directory.
+pub(crate) fn create(path: &Path) -> io::Result<()> {
+    write(path, "1")
+}
+
+/// Records that the directory holds data of a feature level.
+pub(crate) fn raise(path: &Path, level: u16) -> io::Result<()> {
+    match first_version(level).filter(|_| level >= SCALE_LEVEL) {
+        Some(version) => write(path, &format!("{level} (needs ampora {version} or later)")),
+        None => Ok(()),
+    }
+}
+
+/// Writes the file atomically. A partial file would make the directory look foreign.
+fn write(path: &Path, format: &str) -> io::Result<()> {
+    let temporary = path.join(FORMAT_NEW);
+    let mut file = File::create(&temporary)?;
+    file.write_all(format!("{FORMAT_NAME} {format}\n").as_bytes())?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, path.join("format"))?;
+    File::open(path)?.sync_all()
+}

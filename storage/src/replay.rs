@@ -1,0 +1,65 @@
+//! Reads the fleet of a stopped node without consensus, and without changing its rows or its log.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+
+use ampora_raft::consensus::RowStore;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::rows::{Row, RowKey};
+
+use crate::backup::{self, Header};
+use crate::log::LogEnd;
+use crate::store::Store;
+
+/// A store together with the result of its whole log.
+///
+/// This includes entries that are not known to be committed, because the leader acknowledges a change before its
+/// followers learn of the commit.
+#[derive(Debug)]
+pub struct ReplayedStore {
+    /// The fleet after the last entry.
+    pub fleet: Fleet,
+    /// The end of the log.
+    pub end: LogEnd,
+    /// The changes of the replayed entries to rows that are only on disk.
+    puts: BTreeMap<RowKey, Option<Row>>,
+    store: Store,
+}
+
+impl ReplayedStore {
+    /// Loads the rows and applies the rest of the log in memory.
+    ///
+    /// # Errors
+    /// Fails if the rows or the log are damaged.
+    pub fn new(store: Store) -> io::Result<Self> {
+        let loaded = store.rows().load()?;
+        let mut fleet = Fleet::load(loaded.rows.into_iter()).map_err(io::Error::other)?;
+        let mut puts = BTreeMap::new();
+        let end = store.log().replay(&loaded.state, |index, entry| {
+            puts.extend(fleet.apply(index, entry).puts)
+        })?;
+        Ok(Self {
+            fleet,
+            end,
+            puts,
+            store,
+        })
+    }
+
+    /// Writes the fleet as a backup, and flushes the file.
+    ///
+    /// # Errors
+    /// Fails if a row cannot be read or the file cannot be written.
+    pub fn export(&self, header: &Header, mut file: &File) -> io::Result<()> {
+        let rows = self.store.rows();
+        let read = |key: &RowKey| {
+            self.puts
+                .get(key)
+                .cloned()
+                .map_or_else(|| rows.read(key), Ok)
+        };
+        backup::export(&self.fleet, header, read, |chunk| file.write_all(&chunk))?;
+        file.sync_all()
+    }
+}

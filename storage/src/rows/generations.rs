@@ -1,0 +1,26 @@
+//! Removes rows that a snapshot has replaced.
+
+use std::io;
+
+use super::keys::generation_key;
+use super::{ROWS, SEGMENT_ROWS_MAX};
+use crate::kv::{Kv, Op};
+
+/// Removes the rows of all other generations. A crash can leave them behind when a snapshot is installed.
+pub(super) fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Result<()> {
+    remove_range(kv, &generation_key(0), &generation_key(generation))?;
+    match generation.checked_add(1) {
+        Some(next) => remove_range(kv, &generation_key(next), &[ROWS + 1]),
+        None => Ok(()),
+    }
+}
+
+fn remove_range(kv: &dyn Kv, from: &[u8], to: &[u8]) -> io::Result<()> {
+    loop {
+        let page = kv.range(from, to, SEGMENT_ROWS_MAX)?;
+        if page.is_empty() {
+            return Ok(());
+        }
+        kv.batch(page.into_iter().map(|(key, _)| Op::Remove(key)).collect())?;
+    }
+}

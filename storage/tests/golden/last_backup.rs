@@ -1,0 +1,13 @@
+//! Samples of scheduled backups.
+
+use ampora_raft::proposal::Proposal;
+use ampora_raft::records::LastBackup;
+
+pub(crate) const RECORD: LastBackup = LastBackup {
+    index: 300,
+    taken_ms: 5_000,
+};
+
+pub(crate) fn proposal() -> Proposal {
+    Proposal::NoteBackup("a.backup".into(), RECORD)
+}

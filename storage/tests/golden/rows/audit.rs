@@ -1,0 +1,25 @@
+//! A sample of audit records.
+
+use super::{Arc, AuditRecord};
+
+/// Returns a record whose texts have this many bytes.
+pub(super) fn record(bytes: usize) -> AuditRecord {
+    let text: Arc<str> = "x".repeat(bytes).into();
+    let mut record = AuditRecord {
+        seq: 300,
+        index: 1_000_000,
+        at_ms: 1_700_000_000_000,
+        deadline_ms: 5_000,
+        actor: text.clone(),
+        from: text.clone(),
+        request_id: text.clone(),
+        action: "group.put".into(),
+        target: text,
+        before: "null".into(),
+        after: "{\"priority\":5}".into(),
+        previous: [1; 32],
+        hash: [0; 32],
+    };
+    record.hash = record.digest();
+    record
+}

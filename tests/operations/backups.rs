@@ -1,0 +1,102 @@
+//! Scheduled backups in a directory. `s3.sh` tests a bucket.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use super::runbook::Runbook;
+use super::{WITHIN, local, wait_for};
+use crate::support::cluster::Cluster;
+use crate::support::eventually;
+
+fn backups(directory: &Path) -> BTreeSet<String> {
+    let names = fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name.ends_with(".backup")).collect()
+}
+
+#[test]
+fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
+    let mut all = Cluster::one_with(&[
+        "backup.directory=mount",
+        "backup.interval_seconds=1",
+        "backup.keep=2",
+    ]);
+    let (home, mut page) = (all.home_of(1), Runbook::open("backup-overdue.md", &[]));
+    all.put(1, "saved");
+    wait_for(&all, 1, "/summary", |summary| {
+        summary["attention"][0]["code"] == "backup_overdue"
+    });
+    assert!(all.metric(1, "ampora_backup_age_seconds") >= 2.0);
+    eventually("a failure", WITHIN, || {
+        all.node(1).log().find("cannot write to")
+    });
+    page.run(
+        &home,
+        &["the scheduled backup is overdue", "backup_age (backup."],
+    );
+    page.run(&home, &["by-hand.backup"]);
+
+    let mount = home.join("mount");
+    let foreign = format!("ampora-{:032}-000000000001_20200101T000000.000Z.backup", 0);
+    fs::create_dir(&mount).unwrap();
+    fs::write(mount.join(&foreign), "of another cluster").unwrap();
+    let mut seen = BTreeSet::new();
+    eventually("an old backup is deleted", WITHIN, || {
+        let now = backups(&mount);
+        seen.extend(now.clone());
+        (seen.len() > 3 && now.len() == 3).then_some(())
+    });
+    page.run(&home, &["backup.save"]);
+    all.kill(1);
+    let kept = backups(&mount);
+    assert!(kept.contains(&foreign) && kept.len() >= 3, "{kept:?}");
+    assert!(!kept.contains(seen.iter().nth(1).unwrap()), "{kept:?}");
+    let (code, printed) = local(
+        &all.home_of(2),
+        &format!("backup restore ../1/mount/{}", kept.last().unwrap()),
+    );
+    assert!(code == Some(0) && printed.contains("1 groups"), "{printed}");
+    for slot in [1, 2] {
+        let format = fs::read_to_string(all.home_of(slot).join("data/format")).unwrap();
+        assert!(format.contains("(needs ampora "), "{format}");
+    }
+}
+
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn the_next_holder_of_the_lease_continues_the_schedule() {
+        let shared = tempfile::tempdir().unwrap();
+        let directory = format!("backup.directory={}", shared.path().display());
+        let mut all = Cluster::three_with(&[&directory, "backup.interval_seconds=15"]);
+        let path = "/audit?action=backup.save";
+        wait_for(&all, 2, path, |audit| audit["items"][0].is_object());
+        assert!(all.metric(1, r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
+        all.stop(1);
+        let before = backups(shared.path());
+        let next = eventually("the next backup", WITHIN, || {
+            backups(shared.path()).difference(&before).next().cloned()
+        });
+        let [earlier, later] = [before.last().unwrap(), &next].map(|name| {
+            let file = fs::File::open(shared.path().join(name)).unwrap();
+            ampora_storage::backup::Reader::open(file)
+                .unwrap()
+                .header()
+                .clone()
+        });
+        assert_ne!(later.node.0, 1);
+        assert!(
+            later.created_ms - earlier.created_ms > 12_000,
+            "{earlier:?} {later:?}"
+        );
+        wait_for(&all, 3, "/capacity", |body| {
+            crate::operations::capacity::item(body, "backup_age")["used"]
+                .as_u64()
+                .unwrap()
+                < 10
+        });
+    }
+}

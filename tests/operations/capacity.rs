@@ -1,0 +1,142 @@
+//! Reaches the limits of `GET /capacity` on purpose. The runbook tests reach those of the disk and the backups.
+
+use serde_json::Value;
+
+use super::{WITHIN, agents, local, wait_for};
+use crate::support::cluster::Cluster;
+use crate::support::eventually;
+
+pub(super) fn item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
+    let mut items = capacity["items"].as_array().unwrap().iter();
+    items.find(|item| item["name"] == name).unwrap()
+}
+
+/// Checks at node 1 that `cause` takes resources from below 80 % of their limits to `share`.
+fn reaches<T>(
+    all: &mut Cluster,
+    names: &[&str],
+    share: f64,
+    cause: impl FnOnce(&mut Cluster) -> T,
+) -> T {
+    let share_of = |body: &Value, name| item(body, name)["share"].as_f64();
+    wait_for(all, 1, "/capacity", |body| {
+        names
+            .iter()
+            .all(|name| share_of(body, name).is_some_and(|share| share < 0.8))
+    });
+    let result = cause(all);
+    wait_for(all, 1, "/capacity", |body| {
+        names.iter().all(|name| share_of(body, name) >= Some(share))
+    });
+    // An overloaded node can miss the time limit of one check.
+    eventually("the advice", WITHIN, || {
+        let (code, printed) = local(&all.home_of(1), "check capacity");
+        assert_eq!(code, Some(1), "{printed}");
+        names
+            .iter()
+            .all(|name| printed.contains(&format!("\n{name} (")))
+            .then_some(())
+    });
+    result
+}
+
+#[test]
+fn sessions_and_agents_reach_their_limits() {
+    let mut all = Cluster::one_with(&["opamp.max_connections=4", "agents.max=4"]);
+    reaches(&mut all, &["sessions", "agents"], 1.0, |all| {
+        agents(all.node(1), "--count 4")
+    });
+}
+
+mod nightly {
+    use std::process::{Command, Stdio};
+
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    use serde_json::json;
+
+    use super::*;
+    use crate::operations::output;
+    use crate::support::postgres::{Listen, Server, Version};
+    use crate::support::{Running, ampora};
+
+    fn join(all: &mut Cluster, setting: &str) {
+        let join = format!("cluster.join={}", all.token(1, &json!({})));
+        all.start(2, &["--set", &join, "--set", setting]);
+    }
+
+    #[test]
+    fn memory_files_and_the_log_of_another_node_reach_their_limits() {
+        let mut all = Cluster::one_with(&["cluster.log_max_entries=1000"]);
+        reaches(&mut all, &["memory"], 1.0, |all| {
+            join(all, "node.memory_limit_bytes=67108864")
+        });
+        let many = reaches(&mut all, &["files"], 0.9, |all| {
+            let pid = all.node(2).pid();
+            let open = std::fs::read_dir(format!("/proc/{pid}/fd"))
+                .unwrap()
+                .count() as u64;
+            let limit = Some(open + 220);
+            prlimit(
+                Pid::from_raw(pid.cast_signed()),
+                Resource::Nofile,
+                Rlimit {
+                    current: limit,
+                    maximum: limit,
+                },
+            )
+            .unwrap();
+            agents(all.node(2), "--count 205 --seed 2")
+        });
+        assert_eq!(item(&all.get(1, "/capacity"), "files")["node_id"], 2);
+        drop(many);
+        reaches(&mut all, &["log"], 1.0, |all| {
+            all.kill(2);
+            (0..1000).for_each(|_| all.put(1, "again"));
+        });
+        assert_eq!(all.get(1, "/capacity")["incomplete"][0]["node_id"], 2);
+    }
+
+    #[test]
+    fn postgres_and_the_clocks_reach_their_limits() {
+        let postgres = Server::start(
+            Version::Distribution,
+            Listen::Socket,
+            &["max_connections=40"],
+        );
+        let mut all = Cluster::one_with(&[&format!("postgres.url={}", postgres.database().url)]);
+        reaches(&mut all, &["postgres_connections"], 1.0, |all| {
+            join(all, "postgres.max_pool_size=20")
+        });
+        // The event has waited for ten minutes when the node comes back with a clock that is so far ahead.
+        reaches(&mut all, &["postgres_lag", "clock_skew"], 1.0, |all| {
+            postgres.kill();
+            let _agents = agents(all.node(2), "--count 1");
+            wait_for(all, 1, "/capacity", |body| {
+                item(body, "postgres_lag")["used"].as_u64() > Some(0)
+            });
+            all.stop(2);
+            let (_, library) =
+                output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
+            let node = ampora(&all.home_of(2))
+                .args(["serve", "--data-dir", "data"])
+                .args(all.args_of(2))
+                .env("LD_PRELOAD", library.trim())
+                .env("FAKETIME", "+10m")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn();
+            Running(node.unwrap())
+        });
+    }
+
+    #[test]
+    fn reports_reach_their_limit_when_the_log_stalls() {
+        let mut all = Cluster::of_three();
+        let _agents = agents(all.node(1), "--count 30 --rate 6 --profile crash-looping");
+        wait_for(&all, 1, "/cluster", |view| view["agents"] == 30);
+        reaches(&mut all, &["report_lag"], 1.0, |all| {
+            [2, 3].map(|slot| all.kill(slot))
+        });
+    }
+}

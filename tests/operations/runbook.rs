@@ -1,0 +1,89 @@
+//! Runs the commands of a page in `docs/operations`, exactly as they are written.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations");
+
+/// The code blocks of a page that have not run yet. Dropping it fails the test if there are any.
+pub(super) struct Runbook {
+    blocks: VecDeque<String>,
+    variables: Vec<(String, String)>,
+}
+
+impl Runbook {
+    /// Reads a page. `variables` are those that the operator sets.
+    pub(super) fn open(name: &str, variables: &[(&str, &str)]) -> Self {
+        let page = fs::read_to_string(Path::new(PAGES).join(name)).unwrap();
+        assert!(
+            !page.contains("`ampora "),
+            "{name} has a command outside of a block"
+        );
+        let blocks = page.split("```").skip(1).step_by(2);
+        Self {
+            blocks: blocks
+                .map(|block| block.strip_prefix("sh\n").unwrap().to_owned())
+                .collect(),
+            variables: variables
+                .iter()
+                .map(|&(name, value)| (name.into(), value.into()))
+                .collect(),
+        }
+    }
+
+    /// Runs the next block on the node in `home`. Returns its output, which must contain the expected texts.
+    pub(super) fn run(&mut self, home: &Path, expected: &[&str]) -> String {
+        let block = self.blocks.pop_front().expect("another block");
+        let script = block.replace("# exits with 1", "&& exit 9 || test $? = 1");
+        let programs = Path::new(env!("CARGO_BIN_EXE_ampora")).parent().unwrap();
+        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+        let (code, printed) = super::output(
+            Command::new("sh")
+                .args(["-euc", &script])
+                .current_dir(home)
+                .stdin(Stdio::null())
+                .env_clear()
+                .env("PATH", path)
+                .env("AMPORA_NODE__DATA_DIR", "data")
+                .envs(self.variables.clone()),
+        );
+        assert_eq!(code, Some(0), "{block}{printed}");
+        for text in expected {
+            assert!(
+                printed.contains(text),
+                "`{text}` is missing:\n{block}{printed}"
+            );
+        }
+        printed
+    }
+}
+
+impl Drop for Runbook {
+    fn drop(&mut self) {
+        assert!(
+            self.blocks.is_empty() || std::thread::panicking(),
+            "not run: {:?}",
+            self.blocks
+        );
+    }
+}
+
+#[test]
+fn every_page_is_listed_and_has_a_test() {
+    let index = include_str!("../../docs/operations/README.md");
+    let tests = [
+        include_str!("backups.rs"),
+        include_str!("recovery.rs"),
+        include_str!("situations.rs"),
+    ]
+    .concat();
+    for page in fs::read_dir(PAGES).unwrap() {
+        let name = page.unwrap().file_name().into_string().unwrap();
+        assert!(
+            name == "README.md" || index.contains(&name) && tests.contains(&name),
+            "{name}"
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! Creates the situation of each runbook, follows the page, and checks that the problem is gone.
+
+mod nightly {
+    use std::fs;
+
+    use serde_json::json;
+
+    use crate::crash::disk::Disk;
+    use crate::listeners::certificates::Home;
+    use crate::operations::runbook::Runbook;
+    use crate::operations::{WITHIN, agents, local, wait_for, wait_for_status};
+    use crate::support::cluster::{Cluster, roles};
+    use crate::support::postgres::{Listen, Server, Version, sql_at};
+    use crate::support::{eventually, start_in};
+
+    /// Starts a node with the token in the output of `cluster join-token`.
+    fn join(all: &mut Cluster, slot: u64, printed: &str) {
+        let mut words = printed.split([' ', '\'', '\n']);
+        let token = words
+            .find(|word| word.starts_with(ampora::config::JOIN_TOKEN_PREFIX))
+            .unwrap();
+        all.start(slot, &["--set", &format!("cluster.join={token}")]);
+    }
+
+    #[test]
+    fn a_node_is_lost() {
+        let mut all = Cluster::of_three();
+        let (home, mut page) = (
+            all.home_of(2),
+            Runbook::open("node-lost.md", &[("NODE", "1")]),
+        );
+        all.kill(1);
+        wait_for(&all, 2, "/cluster", |view| !roles(view)[&1].1);
+        page.run(&home, &["quorum   yes"]);
+        join(&mut all, 4, &page.run(&home, &["voters    2, 3"]));
+        all.three_voters(2);
+        assert_eq!(page.run(&home, &[]).matches("voter").count(), 3);
+    }
+
+    #[test]
+    fn replacing_every_node_keeps_changes_and_history() {
+        let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let url = postgres.database().url;
+        let mut all = Cluster::three_with(&[&format!("postgres.url={url}")]);
+        for (old, new) in [(1, 4), (2, 5), (3, 6)] {
+            let _agents = agents(
+                all.node(old),
+                &format!("--count 20 --profile crash-looping --seed {old}"),
+            );
+            let token = all.token(old, &json!({}));
+            join(&mut all, new, &token);
+            wait_for(&all, old, "/cluster", |view| view["agents"] == 20 * old);
+            all.put(old, &format!("by-{old}"));
+            all.stop(old);
+            all.run(new, &["cluster", "remove", &old.to_string()]);
+            all.three_voters(new);
+        }
+        assert_eq!(
+            all.run(6, &["groups", "list", "-o", "name"]),
+            "by-1\nby-2\nby-3\n"
+        );
+        all.run(6, &["audit", "verify"]);
+        let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
+        assert_eq!(sql_at(&url, last_events).trim(), "60");
+        let gaps =
+            "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
+        assert_eq!(sql_at(&url, gaps).trim(), "");
+    }
+
+    #[test]
+    fn the_disk_is_full() {
+        let (disk, home) = (Disk::new(), tempfile::tempdir().unwrap());
+        let (home, mut page) = (
+            home.path(),
+            Runbook::open("disk-full.md", &[("DATA_DIR", "data")]),
+        );
+        std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
+        let _node = start_in(home, &[]);
+        assert_eq!(local(home, "check capacity").0, Some(0));
+        disk.fill(8 << 20);
+        fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
+        let change = || local(home, "groups put a --selector a=b");
+        assert!(change().1.contains("the disk is almost full"));
+        page.run(home, &["storage degraded", "disk (node.data_dir)"]);
+        page.run(home, &["set-aside-1"]);
+        page.run(home, &[]);
+        assert!(!page.run(home, &[]).contains("degraded"));
+        assert_eq!(change().0, Some(0));
+    }
+
+    #[test]
+    fn postgres_is_gone() {
+        let [old, new] =
+            [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
+        let url = new.database().url;
+        let mut all = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
+        let (home, mut page) = (
+            all.home_of(1),
+            Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]),
+        );
+        all.put(1, "before");
+        wait_for_status(&home, "history degraded", false);
+        old.kill();
+        let _agents = agents(all.node(1), "--count 3");
+        wait_for(&all, 1, "/cluster", |view| view["agents"] == 3);
+        wait_for_status(&home, "history degraded", true);
+        page.run(&home, &["history degraded", "postgres_lag"]);
+        page.run(&home, &[]);
+        all.stop(1);
+        all.start(1, &["--set", &format!("postgres.url={url}")]);
+        let sql = "SELECT count(DISTINCT instance_uid) FROM agent_status_history, audit_events WHERE target = 'before'";
+        eventually("the export", WITHIN, || {
+            (sql_at(&url, sql).trim() == "3").then_some(())
+        });
+        wait_for_status(&home, "history degraded", false);
+        page.run(&home, &["ok"]);
+    }
+
+    #[test]
+    fn a_bad_configuration_is_out() {
+        let all = Cluster::of_one();
+        let variables = [
+            ("GROUP", "edge"),
+            ("CONFIGURATION", "edge"),
+            ("GOOD_VERSION", "1"),
+        ];
+        let (home, mut page) = (
+            all.home_of(1),
+            Runbook::open("bad-configuration.md", &variables),
+        );
+        let _agents = agents(all.node(1), "--count 30 --label conf=edge");
+        wait_for(&all, 1, "/cluster", |view| view["agents"] == 30);
+        let file = |exporter| {
+            format!(
+                "receivers: {{otlp: }}\nexporters: {{{exporter}: }}\n\
+             service: {{pipelines: {{logs: {{receivers: [otlp], exporters: [{exporter}]}}}}}}\n"
+            )
+        };
+        let all_run = |hash: &str| {
+            wait_for(&all, 1, "/agents", |list| {
+                let mut agents = list["items"].as_array().unwrap().iter();
+                agents.all(|agent| {
+                    agent["config"]["reported_hash"] == hash
+                        && agent["config"]["status"] == "applied"
+                })
+            })
+        };
+        let good = all.assign(1, "edge", &file("otlp"));
+        all_run(&good);
+        all_run(&all.assign(1, "edge", &file("nop")));
+        page.run(&home, &["edge@2"]);
+        page.run(&home, &[]);
+        all_run(&good);
+        page.run(&home, &["edge@1"]);
+        fs::write(home.join("corrected.yaml"), file("debug")).unwrap();
+        page.run(&home, &["+exporters: {nop", "edge@3"]);
+    }
+
+    #[test]
+    fn a_region_is_away() {
+        let (mut eu, us) = (Cluster::of_one(), Cluster::of_one());
+        crate::regions::connect(&eu, "eu", &us, &json!({"name": "us"}));
+        let file = us.home_of(1).join("token").display().to_string();
+        let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];
+        let mut page = Runbook::open("region-away.md", &variables);
+        let becomes = |state: &str| {
+            wait_for(&us, 1, "/regions", |list| {
+                list["items"][0]["state"] == state
+            })
+        };
+        eu.kill(1);
+        becomes("unreachable");
+        page.run(&us.home_of(1), &["unreachable"]);
+        eu.start_again(1);
+        page.run(&eu.home_of(1), &["invitation us removed"]);
+        page.run(&us.home_of(1), &["region eu added"]);
+        becomes("reachable");
+    }
+
+    #[test]
+    fn certificates_expire() {
+        let home = Home::new();
+        home.put(&home.authority.sign(2020));
+        let node = home.start(&["opamp", "admin"], &[]);
+        let (address, new) = (node.opamp_addr.to_string(), home.authority.sign(2090));
+        let variables = [
+            ("KEY_FILE", "key.pem"),
+            ("CERT_FILE", "cert.pem"),
+            ("HOST_AND_PORT", &address),
+        ];
+        let mut page = Runbook::open("certificates-expire.md", &variables);
+        page.run(home.dir(), &["expired"]);
+        home.write("new-cert.pem", &new.certificate);
+        home.write("new-key.pem", &new.key);
+        page.run(home.dir(), &["will not expire"]);
+        page.run(home.dir(), &[]);
+        wait_for_status(home.dir(), "expired", false);
+        page.run(home.dir(), &["2090 GMT"]);
+    }
+}
