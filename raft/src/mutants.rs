@@ -55,6 +55,10 @@ pub enum Mutant {
     PauseIgnored,
     /// Agents that were sent a version keep it after a gate has rolled it back.
     RollbackKeepsSent,
+    /// A node that was declared dead keeps the fences of its agents in its next epoch.
+    FenceSurvivesEpoch,
+    /// The reports that are held back during a claim stay held after it.
+    ClaimUnsettled,
 }
 
 impl Mutant {
@@ -84,6 +88,8 @@ impl Mutant {
         (Self::StageLeaks, "stage-leaks"),
         (Self::PauseIgnored, "pause-ignored"),
         (Self::RollbackKeepsSent, "rollback-keeps-sent"),
+        (Self::FenceSurvivesEpoch, "fence-survives-epoch"),
+        (Self::ClaimUnsettled, "claim-unsettled"),
     ];
 }
 

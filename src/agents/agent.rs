@@ -1,6 +1,6 @@
 //! The state of one agent on the node that serves it: session, connection and ownership.
 //!
-//! The state lock is never held across an await.
+//! The state lock is never held across an await, or while the registry or another agent is locked anew.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,14 +8,15 @@ use std::sync::Arc;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{
-    ConnectionKey, InstructionError, InstructionId, Outgoing, Session, SessionEvent,
+    ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState,
 };
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{Description, Transport};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::full_states::ReservedKib;
 use super::interval::Intervals;
+use super::ownership::Ownership;
 use super::recorder::LastReported;
 use super::wake::SocketWakeup;
 
@@ -36,17 +37,14 @@ pub struct ConnectionState {
     pub session: Session,
     /// Which connection may use the uid.
     pub holder: Holder,
-    /// The fence under which this node owns the session; `None` until a claim is granted.
-    pub fence: Option<Fence>,
-    /// Whether a claim is pending.
-    pub claiming: bool,
-    /// Whether the session relies on a fleet record. If that record is deleted, the agent must
-    /// report its full state again.
-    pub recorded: bool,
-    /// The agent's current connection, if any.
-    pub link: Option<AgentLink>,
+    /// Whether the agent is connected, and whether this node owns it.
+    pub ownership: Ownership,
+    /// Wakes the task of the agent's current socket; `None` if the agent polls or is disconnected.
+    pub socket: Option<Arc<SocketWakeup>>,
+    /// Whether the registry has dropped this state. A connection must then look the agent up again.
+    pub is_removed: bool,
     /// The hash and boot time of the last offer, until the agent reports it as applied.
-    pub offered: Option<([u8; 32], u64)>,
+    pub offered: Option<Box<([u8; 32], u64)>>,
     /// The ID of the agent's latest enrollment token.
     pub token: Option<Arc<str>>,
     /// The agent's latest address.
@@ -57,14 +55,8 @@ pub struct ConnectionState {
     pub record_is_foreign: bool,
     /// The agent's latest transport.
     pub transport: Transport,
-    /// Whether the agent has an open socket or is polling.
-    pub connected: bool,
-    /// The socket that the agent used before another node took the session. It may still be active.
-    pub displaced: Option<ConnectionKey>,
-    /// Boot time at which another live agent was found to use this uid.
-    pub shared_ms: Option<u64>,
-    /// The duplicate uid that the agent used before, kept until the conflict is logged. Boxed because it is rare.
-    pub former_uid: Option<Box<InstanceUid>>,
+    /// The latest conflict over a uid. Boxed because it is rare.
+    pub conflict: Option<Box<UidConflict>>,
     /// Boot time of the last sign of life.
     pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
@@ -85,38 +77,44 @@ pub struct ConnectionState {
     pub last_reported: LastReported,
 }
 
-/// An agent's connection: a socket, or polling.
-#[derive(Clone, Debug)]
-pub struct AgentLink {
-    /// The connection key; all polls share [`POLLS`].
-    pub connection: ConnectionKey,
-    /// Wakes the socket's task; `None` for polls.
-    pub wake: Option<Arc<SocketWakeup>>,
+/// The facts about a duplicate uid that operators are told.
+#[derive(Debug, Default)]
+pub struct UidConflict {
+    /// Boot time at which another live agent was found to use this uid.
+    pub shared_ms: Option<u64>,
+    /// The duplicate uid that the agent used before, kept until the conflict is logged.
+    pub former_uid: Option<InstanceUid>,
+}
+
+impl ConnectionState {
+    /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.
+    pub fn ping(&self) -> bool {
+        self.socket
+            .as_ref()
+            .inspect(|socket| socket.ping())
+            .is_some()
+    }
 }
 
 impl Agent {
     /// Creates a disconnected agent whose session is not owned yet.
-    pub fn new(uid: InstanceUid, session: Session, transport: Transport) -> Self {
+    pub fn new(uid: InstanceUid, stored: &StoredState, transport: Transport) -> Self {
         Self {
             uid,
             turn: tokio::sync::Mutex::new(()),
             state: Mutex::new(ConnectionState {
-                session,
+                session: Session::new(uid, stored),
                 holder: Holder::default(),
-                fence: None,
-                claiming: false,
-                recorded: false,
-                link: None,
+                ownership: Ownership::new(stored.known),
+                socket: None,
+                is_removed: false,
                 offered: None,
                 token: None,
                 client: None,
                 latest: None,
                 record_is_foreign: false,
                 transport,
-                connected: false,
-                displaced: None,
-                shared_ms: None,
-                former_uid: None,
+                conflict: None,
                 last_seen_ms: 0,
                 alive_ms: 0,
                 seen_wall_ms: 0,
@@ -130,6 +128,11 @@ impl Agent {
         }
     }
 
+    /// Locks the state.
+    pub fn lock(&self) -> MutexGuard<'_, ConnectionState> {
+        self.state.lock()
+    }
+
     /// Runs `f` on the state.
     pub fn with<T>(&self, f: impl FnOnce(&mut ConnectionState) -> T) -> T {
         let mut state = self.state.lock();
@@ -138,20 +141,14 @@ impl Agent {
 
     /// Tells the socket's task that this agent may have something to write.
     pub fn wake(&self) {
-        let wake = {
-            let state = self.state.lock();
-            state.link.as_ref().and_then(|link| link.wake.clone())
-        };
-        if let Some(wake) = wake {
-            wake.push(self.uid);
+        if let Some(socket) = &self.lock().socket {
+            socket.push(self.uid);
         }
     }
 
-    /// Returns the fence for sending instructions, if the agent is connected and owned by this
-    /// node.
-    pub fn acting_fence(&self) -> Option<Fence> {
-        let state = self.state.lock();
-        state.fence.filter(|_| state.connected)
+    /// Returns the fence of the session if this node owns the agent.
+    pub fn fence(&self) -> Option<Fence> {
+        self.lock().ownership.fence()
     }
 
     /// Queues a restart that is already marked as sent.
@@ -202,22 +199,9 @@ impl Agent {
     /// Takes the next server-initiated message for the socket `connection`.
     pub fn next_push(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
         let mut state = self.state.lock();
-        let is_linked = state
-            .link
-            .as_ref()
-            .is_some_and(|link| link.connection == connection);
-        let is_owned = state.fence.is_some();
+        let is_linked = state.ownership.uses(connection);
+        let is_owned = state.ownership.is_owned();
         state.session.set_owned(is_owned);
         is_linked.then(|| state.session.next_push(now_ms)).flatten()
-    }
-
-    /// Handles the session's expired timers. Returns the resulting events and the next deadline.
-    pub fn handle_timeout(&self, now_ms: u64) -> (Vec<SessionEvent>, Option<u64>) {
-        let mut state = self.state.lock();
-        let events = state.session.handle_timeout(now_ms);
-        let next = state.session.poll_timeout();
-        drop(state);
-        self.wake();
-        (events, next)
     }
 }

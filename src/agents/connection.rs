@@ -13,17 +13,19 @@ use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::mutants::{self, Mutant};
-use ampora_raft::records::{ReleaseReason, Transport};
+use ampora_raft::records::ReleaseReason;
 use bytes::Bytes;
 use http::HeaderMap;
 
-use super::agent::{Agent, POLLS};
+use super::agent::Agent;
 use super::enrollment;
-use super::exchange::{self, MessageSource, Reply, WriteReceipt};
+use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
-use super::identity;
+use super::outgoing::{self, WriteReceipt};
 use super::server::AgentServer;
+use super::source::{Channel, MessageSource};
 use super::wake::{SocketWakeup, Wakeup};
+use super::{identity, last_seen, transitions};
 use crate::clock::SystemClock;
 use crate::opamp::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
@@ -98,12 +100,9 @@ impl AgentHandler for AgentEndpoint {
             server: self.server.clone(),
             source: MessageSource {
                 // Key 0 is reserved for polls.
-                connection: ConnectionKey(peer.connection + 1),
-                transport: Transport::WebSocket,
-                wake: Some(wake.clone()),
+                channel: Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone()),
                 client: Some(peer.client),
                 token: peer.token,
-                takes_over: true,
             },
             wake,
             carried: BTreeMap::new(),
@@ -116,18 +115,18 @@ impl AgentHandler for AgentEndpoint {
         let uid = InstanceUid::try_parse(uid).ok();
         let agent = uid.and_then(|uid| self.server.registry.get(uid));
         if let Some(agent) = agent {
-            self.server.extend_deadline(&agent, wait);
+            last_seen::extend_deadline(&self.server, &agent, wait);
         }
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
         let started = SystemClock.micros();
         let incoming = frame::decode_http(body.clone());
-        let mut takes_over = false;
+        let mut is_owner_silent = false;
         if let Ok(incoming) = &incoming {
             match forward::try_forward(&self.server, &peer, incoming.uid, &body).await {
                 ForwardResult::Local => {}
-                ForwardResult::Unanswered => takes_over = true,
+                ForwardResult::Unanswered => is_owner_silent = true,
                 ForwardResult::Answered(bytes) => return Ok(forwarded(bytes)),
                 ForwardResult::RetryLater => return Err(retry_later(&self.server)),
             }
@@ -138,15 +137,12 @@ impl AgentHandler for AgentEndpoint {
         let unserved = unserved.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
-            connection: POLLS,
-            transport: Transport::Http,
-            wake: None,
+            channel: Channel::Polling { is_owner_silent },
             client: Some(peer.client),
             token: peer.token.clone(),
-            takes_over,
         };
         let malformed = incoming.is_err();
-        let reply = exchange::begin(&self.server, &source, incoming);
+        let reply = exchange::handle(&self.server, &source, None, incoming);
         let (reply, _) = reply.resolve().await;
         if reply.not_processed {
             let Some((uid, body)) = unserved else {
@@ -159,7 +155,7 @@ impl AgentHandler for AgentEndpoint {
         }
         // If the reply is lost, the agent repeats its message and gets the offer again.
         if let Some(written) = reply.written {
-            exchange::written(&self.server, written);
+            outgoing::written(&self.server, written);
         }
         exchange::record_latency(started);
         Ok(MessageReply {
@@ -197,9 +193,10 @@ pub struct AgentSocket {
 impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
     fn begin(&self, payload: Bytes) -> (Reply, bool) {
+        let mut carried = None;
         let incoming = frame::decode_websocket(payload).and_then(|incoming| {
-            let known = self.carried.contains_key(&incoming.uid);
-            if known || self.carried.len() < AGENTS_PER_SOCKET_MAX {
+            carried = self.carried.get(&incoming.uid).cloned();
+            if carried.is_some() || self.carried.len() < AGENTS_PER_SOCKET_MAX {
                 Ok(incoming)
             } else {
                 Err(too_many_agents(incoming.uid))
@@ -207,7 +204,7 @@ impl AgentSocket {
         });
         let malformed = incoming.is_err();
         (
-            exchange::begin(&self.server, &self.source, incoming),
+            exchange::handle(&self.server, &self.source, carried, incoming),
             malformed,
         )
     }
@@ -226,12 +223,12 @@ impl AgentSocket {
             // All sockets are woken when the lease is renewed.
             return None;
         }
-        let outgoing = agent.next_push(self.source.connection, now_ms)?;
+        let outgoing = agent.next_push(self.source.connection(), now_ms)?;
         // More pushes may be queued.
         self.wake.push(uid);
-        let transport = self.source.transport;
+        let transport = self.source.transport();
         // Boxed, so that this rare, large future does not enlarge every idle socket.
-        let push = Box::pin(exchange::build(&self.server, &agent, transport, outgoing)).await;
+        let push = Box::pin(outgoing::build(&self.server, &agent, transport, outgoing)).await;
         self.keep_receipt(push.written);
         Some(Push::Message(push.bytes))
     }
@@ -245,14 +242,11 @@ impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
         let (reply, malformed) = self.begin(payload);
-        let (reply, agent) = reply.resolve().await;
-        if let Some(agent) = agent {
-            if agent.with(|state| state.connected) {
-                self.carried.insert(agent.uid, agent);
-            } else {
-                // The agent disconnected, which frees its slot on the socket.
-                self.carried.remove(&agent.uid);
-            }
+        let (reply, attachment) = reply.resolve().await;
+        match attachment {
+            Attachment::Attached(agent) => drop(self.carried.insert(agent.uid, agent)),
+            Attachment::Left(uid) => drop(self.carried.remove(&uid)),
+            Attachment::Unchanged => {}
         }
         self.keep_receipt(reply.written);
         exchange::record_latency(started);
@@ -290,13 +284,13 @@ impl AgentConnection for AgentSocket {
 
     fn written(&mut self) {
         for written in self.unwritten.drain(..) {
-            exchange::written(&self.server, written);
+            outgoing::written(&self.server, written);
         }
     }
 
     fn pong(&mut self) {
         for agent in self.carried.values() {
-            self.server.record_pong(agent, self.source.connection);
+            last_seen::record_pong(&self.server, agent, self.source.connection());
         }
         if self.carried.len() == 1
             && let Some(agent) = self.carried.values().next()
@@ -310,7 +304,7 @@ impl AgentConnection for AgentSocket {
     async fn closed(mut self, close_reason: CloseReason) {
         if let Some(token) = &self.source.token {
             // Keys count from 1, connections from 0.
-            let connection = self.source.connection.0 - 1;
+            let connection = self.source.connection().0 - 1;
             self.server.sockets.remove(token, connection);
         }
         for uid in self.wake.take_detached() {
@@ -326,12 +320,12 @@ impl AgentConnection for AgentSocket {
             | CloseReason::ByUs => ReleaseReason::Lost,
         };
         for agent in self.carried.values() {
-            self.server.leave(agent, self.source.connection, reason);
+            transitions::leave(&self.server, agent, self.source.connection(), reason);
         }
         self.server
             .aliases
             .lock()
-            .connection_gone(self.source.connection);
+            .connection_gone(self.source.connection());
     }
 }
 

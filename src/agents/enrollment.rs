@@ -17,10 +17,10 @@ use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::POLLS;
-use super::capacity;
 use super::claims::CLAIM_WAIT;
-use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
+use super::source::MessageSource;
+use super::{capacity, outgoing, transitions};
 use crate::access::secrets;
 use crate::telemetry::frames::{RejectReason, rejected};
 
@@ -203,7 +203,7 @@ pub fn error_reply(
     };
     let text = match why {
         EnrollmentRefusal::AgentLimit => {
-            return overload_reply(server, source, uid, exchange::AGENTS_MAX);
+            return overload_reply(server, source, uid, outgoing::AGENTS_MAX);
         }
         EnrollmentRefusal::TokenLimit => {
             return overload_reply(
@@ -236,7 +236,7 @@ fn overload_reply(
 ) -> wire::ServerToAgent {
     source.refused(text, "");
     rejected(RejectReason::Overload);
-    exchange::unavailable(server, uid, text)
+    outgoing::unavailable(server, uid, text)
 }
 
 /// Disconnects agents whose token was revoked, until `stop` is cancelled.
@@ -267,7 +267,7 @@ async fn disconnect_revoked(server: &AgentServer) {
                 state.transport == Transport::Http && state.token.as_ref().is_some_and(is_revoked)
             });
             if is_revoked_poller {
-                server.leave(&agent, POLLS, ReleaseReason::Lost);
+                transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
             }
         }
         tokio::task::yield_now().await;

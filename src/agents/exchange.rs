@@ -1,90 +1,46 @@
-//! Handles one agent message: finds the agent, claims and runs its session, and builds the reply.
+//! Handles one agent message: finds the agent, runs its session, and builds the reply.
 //!
-//! The reply to an ordinary message never waits for the log.
+//! Every message enters through [`handle`] and reaches its session through `process`. In between, it waits only if
+//! its agent is not ready. A heartbeat locks the agent's state once and never waits for the log.
 
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_proto::capabilities::server::ANNOUNCED;
-use ampora_proto::frame::{self, Incoming, Malformed};
-use ampora_proto::session::{
-    self, ConnectionKey, InstructionId, MessageContext, MessageOutcome, Outgoing, Report,
-};
+use ampora_proto::frame::{Incoming, Malformed};
+use ampora_proto::session::{self, MessageContext, MessageOutcome, Report};
 use ampora_proto::wire;
-use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::EnrollmentRefusal;
-use ampora_raft::records::{AgentUpdate, ReleaseReason, Transport};
-use bytes::Bytes;
+use ampora_raft::records::{ReleaseReason, Transport};
+use parking_lot::MutexGuard;
 use prost::Message as _;
 
-use super::agent::Agent;
-use super::claims::ClaimStatus;
+use super::agent::{Agent, ConnectionState};
+use super::claims::{self, ClaimStatus};
 use super::enrollment::{self, EnrollError};
-use super::identity::{self, MessageRoute};
+use super::identity::{self, Arrival, MessageRoute};
+use super::outgoing::{self, AGENTS_MAX, EncodedMessage, acknowledgement, encode};
 use super::server::AgentServer;
-use super::wake::SocketWakeup;
-use super::{convert, delivery, desired, last_seen, recorder, shared_uid};
+use super::source::MessageSource;
+use super::{convert, delivery, desired, last_seen, recorder, shared_uid, transitions};
 use crate::clock::SystemClock;
 use crate::telemetry::frames::{self, MessageKind, RejectReason};
 use crate::telemetry::names;
-use crate::telemetry::refusals::refused_with;
 
-/// The retry delay for an agent above a limit: the protocol's recommended minimum (C-304).
-const REFUSED_RETRY: Duration = Duration::from_secs(30);
+/// The reply to a message, and its effect on the connection.
+pub type ExchangeResult = (EncodedMessage, Attachment);
 
-/// The error message for agents above `agents.max`.
-pub const AGENTS_MAX: &str = "the cluster has reached its agent limit (agents.max)";
-
-/// The connection on which a message arrived.
-#[derive(Clone, Debug)]
-pub struct MessageSource {
-    /// The socket's key, or the key shared by all polls.
-    pub connection: ConnectionKey,
-    /// The transport.
-    pub transport: Transport,
-    /// Wakes the socket's task; `None` for polls.
-    pub wake: Option<Arc<SocketWakeup>>,
-    /// The address of the client, if it is known.
-    pub client: Option<IpAddr>,
-    /// The ID of the enrollment token; `None` if tokens are not required.
-    pub token: Option<Arc<str>>,
-    /// Whether the session may be taken from another live node. Always true for a socket; true for
-    /// a poll only if forwarding failed.
-    pub takes_over: bool,
-}
-
-impl MessageSource {
-    /// Logs the refusal of an agent, with rate limiting.
-    pub fn refused(&self, reason: &'static str, detail: &str) {
-        if let Some(client) = self.client {
-            refused_with(client, reason, detail);
-        }
-    }
-}
-
-/// An encoded reply or push.
+/// The effect of a message on the agents that its connection carries.
 #[derive(Debug)]
-pub struct EncodedMessage {
-    /// The bytes, framed for the transport.
-    pub bytes: Bytes,
-    /// The bookkeeping to do after the write.
-    pub written: Option<WriteReceipt>,
-    /// Whether the agent's message was skipped because another node won the claim.
-    pub not_processed: bool,
+pub enum Attachment {
+    /// The connection carries this agent, and must report its disconnect.
+    Attached(Arc<Agent>),
+    /// This agent has left the connection.
+    Left(InstanceUid),
+    /// The message did not reach a session.
+    Unchanged,
 }
-
-/// The offer and instructions in a message, to be recorded once it is written.
-#[derive(Debug)]
-pub struct WriteReceipt {
-    agent: Arc<Agent>,
-    offer: Option<[u8; 32]>,
-    marks: Vec<InstructionId>,
-}
-
-/// The reply to a message, and the agent if this node may serve it.
-pub type ExchangeResult = (EncodedMessage, Option<Arc<Agent>>);
 
 /// A reply that is either ready or pending.
 ///
@@ -106,8 +62,9 @@ impl std::fmt::Debug for Reply {
 }
 
 impl Reply {
-    fn ready(message: EncodedMessage, agent: Option<Arc<Agent>>) -> Self {
-        Self::Ready((message, agent))
+    /// Answers a message that does not reach a session.
+    fn unserved(source: &MessageSource, reply: &wire::ServerToAgent) -> Self {
+        Self::Ready((encode(source.transport(), reply), Attachment::Unchanged))
     }
 
     /// Waits for the reply.
@@ -119,10 +76,11 @@ impl Reply {
     }
 }
 
-/// Handles one message.
-pub fn begin(
+/// Handles one message. `carried` is the agent with the message's uid, if the connection already has it.
+pub fn handle(
     server: &Arc<AgentServer>,
     source: &MessageSource,
+    mut carried: Option<Arc<Agent>>,
     incoming: Result<Incoming, Box<Malformed>>,
 ) -> Reply {
     let incoming = match incoming {
@@ -130,192 +88,203 @@ pub fn begin(
         Err(malformed) => {
             frames::rejected(RejectReason::Malformed);
             source.refused("its message is not valid OpAMP", &malformed.to_string());
-            return Reply::ready(encode(source.transport, &malformed.reply), None);
+            return Reply::unserved(source, &malformed.reply);
         }
     };
+    let (sent_uid, sequence) = (incoming.uid, incoming.message.sequence_num);
     let kind = kind(&incoming.message);
     frames::received(kind);
-    let (agent, new_uid) = match identity::route(server, source, &incoming) {
-        MessageRoute::Serve(agent, new_uid) => (agent, new_uid),
-        MessageRoute::Bystander => {
-            return Reply::ready(
-                encode(source.transport, &acknowledgement(incoming.uid)),
-                None,
-            );
-        }
-        MessageRoute::Foreign => {
-            let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
-            let reply = enrollment::error_reply(server, source, incoming.uid, refusal);
-            return Reply::ready(encode(source.transport, &reply), None);
-        }
+    let Some(mut arrival) = identity::identify(server, source, incoming) else {
+        let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
+        let reply = enrollment::error_reply(server, source, sent_uid, refusal);
+        return Reply::unserved(source, &reply);
     };
-    let must_wait = !agent.with(|state| state.fence.is_some())
-        || !enrollment::is_enrolled(server, source, agent.uid)
-        || source.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
-    if !must_wait && let Ok(_guard) = agent.turn.try_lock() {
-        last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
-        let processed = process(server, &agent, source, new_uid, incoming);
-        return match processed {
-            Ok(message) => Reply::ready(message, Some(agent.clone())),
-            Err(outgoing) => {
-                let (server, agent, transport) = (server.clone(), agent.clone(), source.transport);
-                Reply::Pending(Box::pin(async move {
-                    let message = build(&server, &agent, transport, *outgoing).await;
-                    (message, Some(agent))
-                }))
+    loop {
+        let uid = arrival.uid();
+        let needs_log = !enrollment::is_enrolled(server, source, uid)
+            || source.transport() == Transport::Http && delivery::is_waiting(server, uid);
+        let agent = carried.take().filter(|agent| agent.uid == uid);
+        let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
+        let mut state = agent.lock();
+        if state.is_removed {
+            continue;
+        }
+        let now_ms = server.clock.boot_ms();
+        match identity::route(server, source, &mut state, &arrival, now_ms) {
+            MessageRoute::Serve => {}
+            MessageRoute::Bystander => return Reply::unserved(source, &acknowledgement(sent_uid)),
+            MessageRoute::Redirect(new) => {
+                arrival.new_uid = Some(new);
+                continue;
             }
-        };
+        }
+        last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
+        if !needs_log
+            && state.ownership.is_owned()
+            && let Ok(_turn) = agent.turn.try_lock()
+        {
+            return process(server, source, &agent, state, arrival);
+        }
+        let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
+        return Reply::Pending(Box::pin(async move {
+            let _turn = agent.turn.lock().await;
+            if let Err(refusal) = prepare(&server, &source, &agent, &arrival.incoming).await {
+                transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
+                return (refusal, Attachment::Unchanged);
+            }
+            let reply = process(&server, &source, &agent, agent.lock(), arrival);
+            reply.resolve().await
+        }));
     }
-    let (server, source) = (server.clone(), source.clone());
-    Reply::Pending(Box::pin(async move {
-        handle(&server, &source, agent, new_uid, incoming, kind).await
-    }))
 }
 
-/// Handles a message that has to wait for an earlier exchange, a claim, or the log.
-async fn handle(
+/// Enrolls and claims the agent, and hands a polling agent its deliveries. `Err` holds the reply to an agent that
+/// this node may not serve.
+async fn prepare(
     server: &Arc<AgentServer>,
     source: &MessageSource,
-    agent: Arc<Agent>,
-    new_uid: Option<InstanceUid>,
-    incoming: Incoming,
-    kind: MessageKind,
-) -> ExchangeResult {
-    let uid = incoming.uid;
-    let _guard = agent.turn.lock().await;
-    last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
+    agent: &Arc<Agent>,
+    incoming: &Incoming,
+) -> Result<(), EncodedMessage> {
+    let (uid, transport) = (incoming.uid, source.transport());
     if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
-        server.leave(&agent, source.connection, ReleaseReason::Lost);
         let reply = enrollment::error_reply(server, source, uid, error);
-        return (encode(source.transport, &reply), None);
+        return Err(encode(transport, &reply));
     }
+    let is_poll = transport == Transport::Http;
     let first_report = desired::first_report(server, agent.uid, &incoming.message);
-    match server.ensure_owned(&agent, source, first_report).await {
-        ClaimStatus::Owned(_) => {}
+    match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
             frames::rejected(RejectReason::Overload);
-            server.leave(&agent, source.connection, ReleaseReason::Lost);
             source.refused(AGENTS_MAX, "");
-            let reply = unavailable(server, uid, AGENTS_MAX);
-            return (encode(source.transport, &reply), None);
+            let reply = outgoing::unavailable(server, uid, AGENTS_MAX);
+            return Err(encode(transport, &reply));
         }
-        // Another node claimed the session on an earlier poll, which this node has only just
-        // learned.
-        ClaimStatus::Pending
-            if source.transport == Transport::Http
-                && server.owned_elsewhere(agent.uid).is_some() =>
-        {
-            server.leave(&agent, source.connection, ReleaseReason::Lost);
-            let not_processed = EncodedMessage {
+        // Another node claimed the session on an earlier poll, which this node has only just learned.
+        ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
+            return Err(EncodedMessage {
                 not_processed: true,
-                ..encode(source.transport, &acknowledgement(uid))
-            };
-            return (not_processed, None);
+                ..encode(transport, &acknowledgement(uid))
+            });
         }
-        ClaimStatus::Pending => {}
+        ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
     }
-    if source.transport == Transport::Http {
-        delivery::hand_over(server, agent.uid).await;
+    if is_poll {
+        // Boxed, so that the many sockets that wait for a claim do not pay for this large future.
+        Box::pin(delivery::hand_over(server, agent.uid)).await;
     }
-    let message = match process(server, &agent, source, new_uid, incoming) {
-        Ok(message) => message,
-        Err(outgoing) => build(server, &agent, source.transport, *outgoing).await,
-    };
-    (message, Some(agent.clone()))
+    Ok(())
 }
 
-/// Passes a message to the session and acts on the result. `Err` holds a reply whose offer still
-/// has to be loaded.
+/// Passes a message to the session and acts on the result.
+///
+/// Work that grows with the size of the message runs without the lock. The caller holds the agent's turn, which keeps
+/// reports in order.
 fn process(
     server: &Arc<AgentServer>,
-    agent: &Arc<Agent>,
     source: &MessageSource,
-    new_uid: Option<InstanceUid>,
-    incoming: Incoming,
-) -> Result<EncodedMessage, Box<Outgoing>> {
-    desired::apply_description(server, agent, &incoming.message);
-    let handled = run_session(server, agent, source.connection, new_uid, incoming);
-    if let Some(mut report) = handled.report {
-        measure_apply(server, agent, &report);
-        shared_uid::explain(server, agent, &mut report);
-        let wall_ms = server.clock.wall_ms();
-        let (update, encoded) = convert::update(
-            &server.reporter(agent.uid),
-            &report,
-            &server.bodies,
-            wall_ms,
-        );
+    agent: &Arc<Agent>,
+    mut state: MutexGuard<'_, ConnectionState>,
+    arrival: Arrival,
+) -> Reply {
+    let (uid, message) = (agent.uid, &arrival.incoming.message);
+    if message.agent_description.is_some() {
+        MutexGuard::unlocked(&mut state, || {
+            desired::apply_description(server, agent, message)
+        });
+    }
+    let mut outcome = run_session(server, source, &mut state, arrival);
+    if let Some(report) = &mut outcome.report {
+        measure_apply(server, uid, &mut state, report);
+        shared_uid::explain(server, &state, report);
+    }
+    // A displaced socket stays attached, because its pongs and its end still matter.
+    let attachment = if outcome.goodbye || state.ownership.can_drop() {
+        Attachment::Left(uid)
+    } else {
+        Attachment::Attached(agent.clone())
+    };
+    drop(state);
+    if let Some(report) = outcome.report {
+        let (reporter, wall_ms) = (server.reporter(uid), server.clock.wall_ms());
+        let (update, encoded) = convert::update(&reporter, &report, &server.bodies, wall_ms);
         recorder::record_report(server, agent, &report, &update, encoded);
         let now_ms = server.clock.boot_ms();
         server
             .batches
-            .report(agent.uid, update, &server.consensus, now_ms);
+            .report(uid, update, &server.consensus, now_ms);
     }
-    server
-        .pending_marks
-        .finish_deliveries(agent.uid, handled.events);
-    if handled.goodbye {
-        server.leave(agent, source.connection, ReleaseReason::Goodbye);
+    server.pending_marks.finish_deliveries(uid, outcome.events);
+    if outcome.goodbye {
+        transitions::leave(server, agent, source.connection(), ReleaseReason::Goodbye);
     }
-    if handled.reply.offer.is_some() {
-        return Err(Box::new(handled.reply));
+    let (reply, transport) = (outcome.reply, source.transport());
+    if reply.offer.is_none() {
+        return Reply::Ready((outgoing::framed(agent, transport, reply, None), attachment));
     }
-    Ok(framed(agent, source.transport, handled.reply, None))
+    let (server, agent) = (server.clone(), agent.clone());
+    Reply::Pending(Box::pin(async move {
+        let message = outgoing::build(&server, &agent, transport, reply).await;
+        (message, attachment)
+    }))
 }
 
 fn run_session(
     server: &AgentServer,
-    agent: &Agent,
-    connection: ConnectionKey,
-    new_uid: Option<InstanceUid>,
-    incoming: Incoming,
+    source: &MessageSource,
+    state: &mut ConnectionState,
+    arrival: Arrival,
 ) -> MessageOutcome {
     let now_ms = server.clock.boot_ms();
-    agent.with(|state| {
-        if state.full_state_reserved.is_open() && incoming.message.agent_description.is_some() {
-            let reserved = std::mem::take(&mut state.full_state_reserved);
-            let bytes = incoming.message.encoded_len();
-            server.full_states.settle(reserved, bytes, now_ms);
+    let (uid, incoming) = (arrival.uid(), arrival.incoming);
+    if state.full_state_reserved.is_open() && incoming.message.agent_description.is_some() {
+        let reserved = std::mem::take(&mut state.full_state_reserved);
+        let bytes = incoming.message.encoded_len();
+        server.full_states.settle(reserved, bytes, now_ms);
+    }
+    let mut reservation = None;
+    let mut full_state_allowed = || {
+        reservation = server.full_states.reserve(now_ms);
+        if reservation.is_none() {
+            server.deferred_full_states.lock().insert(uid);
         }
-        let mut reservation = None;
-        let mut full_state_allowed = || {
-            reservation = server.full_states.reserve(now_ms);
-            if reservation.is_none() {
-                server.deferred_full_states.lock().insert(agent.uid);
-            }
-            reservation.is_some()
-        };
-        let components_known = |hash: &[u8]| {
-            let view = server.consensus.view();
-            let record = view.fleet.agent_record(agent.uid);
-            record.is_some_and(|record| {
-                record.components.is_some() && record.components_hash.as_deref() == Some(hash)
-            })
-        };
-        let mut context = MessageContext {
-            now_ms,
-            connection,
-            transport: match state.transport {
-                Transport::WebSocket => session::Transport::WebSocket,
-                Transport::Http => session::Transport::Http,
-            },
-            new_uid,
-            full_state_allowed: &mut full_state_allowed,
-            components_known: &components_known,
-        };
-        let may_act = state.fence.is_some() && server.liveness.may_act(now_ms);
-        state.session.set_owned(may_act);
-        let handled = state.session.handle_message(incoming, &mut context);
-        if let Some(reservation) = reservation {
-            state.full_state_reserved = reservation;
-        }
-        server.schedule(agent.uid, state.session.poll_timeout());
-        handled
-    })
+        reservation.is_some()
+    };
+    let components_known = |hash: &[u8]| {
+        let view = server.consensus.view();
+        let record = view.fleet.agent_record(uid);
+        record.is_some_and(|record| {
+            record.components.is_some() && record.components_hash.as_deref() == Some(hash)
+        })
+    };
+    let mut context = MessageContext {
+        now_ms,
+        connection: source.connection(),
+        transport: match state.transport {
+            Transport::WebSocket => session::Transport::WebSocket,
+            Transport::Http => session::Transport::Http,
+        },
+        new_uid: arrival.new_uid,
+        full_state_allowed: &mut full_state_allowed,
+        components_known: &components_known,
+    };
+    let may_act = state.ownership.is_owned() && server.liveness.may_act(now_ms);
+    state.session.set_owned(may_act);
+    let handled = state.session.handle_message(incoming, &mut context);
+    if let Some(reservation) = reservation {
+        state.full_state_reserved = reservation;
+    }
+    server.schedule(uid, state.session.poll_timeout());
+    handled
 }
 
 /// Records the time from writing an offer until the agent reports it as applied.
-fn measure_apply(server: &AgentServer, agent: &Agent, report: &Report) {
+fn measure_apply(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    report: &Report,
+) {
     let Some(status) = &report.remote_config_status else {
         return;
     };
@@ -323,139 +292,18 @@ fn measure_apply(server: &AgentServer, agent: &Agent, report: &Report) {
         return;
     }
     let now_ms = server.clock.boot_ms();
-    let offered = agent.with(|state| {
-        state
-            .offered
-            .take_if(|(hash, _)| status.last_remote_config_hash[..] == hash[..])
-    });
-    if let Some((_, written_ms)) = offered {
+    let hash = &status.last_remote_config_hash[..];
+    if let Some(offered) = state.offered.take_if(|offered| offered.0 == hash) {
+        let (_, written_ms) = *offered;
         let seconds = Duration::from_millis(now_ms.saturating_sub(written_ms)).as_secs_f64();
         let view = server.consensus.view();
         let agent_type = view
             .fleet
-            .agent(agent.uid)
+            .agent(uid)
             .map(|record| server.agent_types.label(&record.description.agent_type));
         let agent_type = agent_type.unwrap_or_default();
         metrics::histogram!(names::APPLY_DURATION, "agent_type" => agent_type).record(seconds);
     }
-}
-
-/// Attaches the body of an offer and frames the message. An oversized or unreadable offer is
-/// omitted, but the agent is still acknowledged (C-034, C-059).
-pub async fn build(
-    server: &Arc<AgentServer>,
-    agent: &Arc<Agent>,
-    transport: Transport,
-    outgoing: Outgoing,
-) -> EncodedMessage {
-    let mut outgoing = outgoing;
-    let mut body = None;
-    if let Some(hash) = outgoing.offer {
-        match server.offers.get(ConfigHash(hash), &server.consensus).await {
-            Ok(encoded) if fits(server, &outgoing.message, &encoded) => body = Some(encoded),
-            Ok(encoded) => {
-                outgoing.offer = None;
-                agent.with(|state| state.session.offer_discarded(hash));
-                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "oversize").increment(1);
-                tracing::warn!(
-                    agent.id = %agent.uid,
-                    offer_bytes = encoded.len(),
-                    limit_bytes = server.settings.message_bytes_max,
-                    "an offer exceeds the message size limit and was not sent"
-                );
-            }
-            Err(error) => {
-                outgoing.offer = None;
-                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
-                tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
-            }
-        }
-    }
-    framed(agent, transport, outgoing, body.as_ref())
-}
-
-/// Frames a message for its transport.
-fn framed(
-    agent: &Arc<Agent>,
-    transport: Transport,
-    outgoing: Outgoing,
-    body: Option<&Bytes>,
-) -> EncodedMessage {
-    let bytes = match transport {
-        Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
-        Transport::Http => frame::encode_http(&outgoing.message, body),
-    };
-    let needs_receipt = outgoing.offer.is_some() || !outgoing.marks.is_empty();
-    let written = needs_receipt.then(|| WriteReceipt {
-        agent: agent.clone(),
-        offer: outgoing.offer,
-        marks: outgoing.marks,
-    });
-    EncodedMessage {
-        bytes,
-        written,
-        not_processed: false,
-    }
-}
-
-fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
-    frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
-}
-
-/// Records that a message was completely handed to its transport.
-pub fn written(server: &AgentServer, written: WriteReceipt) {
-    let now_ms = server.clock.boot_ms();
-    let agent = &written.agent;
-    agent.with(|state| {
-        state.session.written(written.offer, &written.marks, now_ms);
-        if let Some(hash) = written.offer {
-            state.offered = Some((hash, now_ms));
-        }
-        server.schedule(agent.uid, state.session.poll_timeout());
-    });
-    let Some(hash) = written.offer else { return };
-    let update = AgentUpdate {
-        sent_hash: Some(ConfigHash(hash)),
-        ..AgentUpdate::default()
-    };
-    server
-        .batches
-        .report(agent.uid, update, &server.consensus, now_ms);
-}
-
-/// Builds a minimal acknowledgement.
-fn acknowledgement(uid: InstanceUid) -> wire::ServerToAgent {
-    wire::ServerToAgent {
-        instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
-        capabilities: ANNOUNCED,
-        ..wire::ServerToAgent::default()
-    }
-}
-
-/// Encodes a message that has no offer.
-fn encode(transport: Transport, reply: &wire::ServerToAgent) -> EncodedMessage {
-    let bytes = match transport {
-        Transport::WebSocket => frame::encode_websocket(reply, None),
-        Transport::Http => frame::encode_http(reply, None),
-    };
-    EncodedMessage {
-        bytes,
-        written: None,
-        not_processed: false,
-    }
-}
-
-/// Builds the refusal for an agent above a limit. The delay has jitter, so that refused agents do
-/// not all retry at once.
-pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
-    let spread = Duration::from_millis(server.entropy.number() % 30_000);
-    let retry_after = u64::try_from((REFUSED_RETRY + spread).as_nanos()).unwrap_or(u64::MAX);
-    frame::refusal(
-        Bytes::copy_from_slice(uid.as_bytes()),
-        wire::ServerErrorResponseType::Unavailable,
-        text.to_owned(),
-        Some(retry_after),
-    )
 }
 
 /// Classifies a message by its most significant field, for metrics.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use ampora_proto::frame;
 use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::records::{Session, Transport};
+use ampora_raft::records::Session;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::agent::POLLS;
-use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
+use super::source::{Channel, MessageSource};
+use super::{exchange, outgoing};
 use crate::cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers};
 use crate::opamp::ClientInfo;
 use crate::telemetry::names;
@@ -131,7 +131,7 @@ pub(super) async fn forward_to_winner(
 /// Whether this node owns the session.
 pub(super) fn is_owned_here(server: &AgentServer, uid: InstanceUid) -> bool {
     let served = server.registry.get(uid);
-    served.is_some_and(|agent| agent.with(|state| state.fence.is_some()))
+    served.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
 }
 
 fn owner(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
@@ -194,20 +194,17 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
         return empty_reply(MISDIRECTED);
     }
     let source = MessageSource {
-        connection: POLLS,
-        transport: Transport::Http,
-        wake: None,
+        channel: Channel::OtherNode,
         client: None,
         token: request.token,
-        takes_over: false,
     };
-    let reply = exchange::begin(server, &source, Ok(incoming));
+    let reply = exchange::handle(server, &source, None, Ok(incoming));
     let (reply, _) = reply.resolve().await;
     if reply.not_processed {
         return empty_reply(MISDIRECTED);
     }
     if let Some(written) = reply.written {
-        exchange::written(server, written);
+        outgoing::written(server, written);
     }
     ForwardedReply {
         body: reply.bytes,

@@ -4,6 +4,7 @@
 //! randomness.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ampora_proto::attributes;
 use ampora_proto::frame::Incoming;
@@ -12,78 +13,119 @@ use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
 
-use super::agent::{Agent, AgentLink, ConnectionState, POLLS};
-use super::claims::is_other_node;
-use super::exchange::MessageSource;
+use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use super::ownership::OwnershipEvent;
 use super::server::AgentServer;
-use super::{enrollment, shared_uid};
+use super::source::MessageSource;
+use super::{claims, enrollment, shared_uid, transitions};
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
 const REQUEST_INSTANCE_UID: u64 = 0x1;
 
+/// A decoded message with the facts that identify its sender.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    pub(super) incoming: Incoming,
+    /// The uid that replaces the one in the message. The reply assigns it.
+    pub(super) new_uid: Option<InstanceUid>,
+    /// The fingerprint of the description in the message.
+    fingerprint: Option<u64>,
+}
+
+impl Arrival {
+    /// Returns the uid under which the message is served.
+    pub(super) fn uid(&self) -> InstanceUid {
+        self.new_uid.unwrap_or(self.incoming.uid)
+    }
+}
+
 /// How a message is to be treated.
 #[derive(Debug)]
-pub enum MessageRoute {
-    /// Serve the message as this agent. The reply assigns the new uid, if any.
-    Serve(Arc<Agent>, Option<InstanceUid>),
+pub(super) enum MessageRoute {
+    /// Serve the message as this agent.
+    Serve,
     /// Only acknowledge the message, because another connection holds the uid.
     Bystander,
-    /// Refuse the message, because the uid is bound to another enrollment token.
-    Foreign,
+    /// Serve the message under this uid instead. A message is redirected at most once.
+    Redirect(InstanceUid),
 }
 
-/// Finds the agent for a message and links it to the source's connection.
-pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> MessageRoute {
-    let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    if enrollment::is_foreign(server, source, incoming.uid) {
-        return MessageRoute::Foreign;
-    }
-    if let Some(new) = alias(server, source, incoming.uid, requests_uid) {
-        // The replacement uid is bound to a token too.
-        if enrollment::is_foreign(server, source, new) {
-            return MessageRoute::Foreign;
-        }
-        if requests_uid
-            && server
-                .consensus
-                .view()
-                .fleet
-                .agent_record(incoming.uid)
-                .is_some()
-        {
-            server.rename(incoming.uid, new);
-        }
-        return serve_as(server, source, incoming, new);
-    }
-    let (agent, verdict) = resolve_holder(server, source, incoming, incoming.uid);
-    match verdict {
-        Verdict::Serve | Verdict::TakeOver { .. } | Verdict::Keep { .. } => {
-            MessageRoute::Serve(agent, None)
-        }
-        Verdict::Bystander => MessageRoute::Bystander,
-        Verdict::NewUid { fingerprint } => {
-            let new = issue(server, incoming.uid, source.connection, fingerprint);
-            serve_as(server, source, incoming, new)
-        }
-    }
-}
-
-/// Serves a message under the uid that was issued for its sender.
-fn serve_as(
+/// Resolves the uid of a message. Returns `None` if it is bound to another enrollment token.
+pub(super) fn identify(
     server: &AgentServer,
     source: &MessageSource,
-    incoming: &Incoming,
-    new: InstanceUid,
-) -> MessageRoute {
-    let is_new = server.registry.get(new).is_none();
-    let (agent, _) = resolve_holder(server, source, incoming, new);
-    if is_new && incoming.message.flags & REQUEST_INSTANCE_UID == 0 {
-        agent.with(|state| state.former_uid = Some(Box::new(incoming.uid)));
-        if let Some(description) = &incoming.message.agent_description {
-            shared_uid::log_separated(&agent, source, description);
+    incoming: Incoming,
+) -> Option<Arrival> {
+    let uid = incoming.uid;
+    let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
+    if enrollment::is_foreign(server, source, uid) {
+        return None;
+    }
+    let new_uid = alias(server, source, uid, requests_uid);
+    if let Some(new) = new_uid {
+        // The replacement uid is bound to a token too.
+        if enrollment::is_foreign(server, source, new) {
+            return None;
+        }
+        if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
+            // The outcome is irrelevant: a concurrent rename has the same result (C-068).
+            drop(server.batches.rename(uid, new));
         }
     }
-    MessageRoute::Serve(agent, Some(new))
+    let description = incoming.message.agent_description.as_ref();
+    let fingerprint =
+        description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
+    Some(Arrival {
+        incoming,
+        new_uid,
+        fingerprint,
+    })
+}
+
+/// Decides whether the source's connection may use the uid, and if so links the agent to it.
+pub(super) fn route(
+    server: &AgentServer,
+    source: &MessageSource,
+    state: &mut ConnectionState,
+    arrival: &Arrival,
+    now_ms: u64,
+) -> MessageRoute {
+    let (uid, message) = (arrival.uid(), &arrival.incoming.message);
+    let is_replaced = arrival.new_uid.is_some();
+    if is_replaced && state.last_seen_ms == 0 && message.flags & REQUEST_INSTANCE_UID == 0 {
+        state.conflict.get_or_insert_default().former_uid = Some(arrival.incoming.uid);
+    }
+    if let Some(description) = &message.agent_description {
+        shared_uid::log_separated(uid, state, source, description);
+    }
+    let sender = Sender {
+        connection: source.connection(),
+        fingerprint: arrival.fingerprint,
+        sequence: message.sequence_num,
+        previous: state.session.last_sequence(),
+    };
+    match state.holder.message(sender, now_ms) {
+        Verdict::Serve | Verdict::TakeOver { .. } => {
+            link(server, uid, state, source);
+            if state.holder.is_ambiguous() {
+                state.session.identify_sender();
+            }
+            if state.holder.take_suspicion() {
+                shared_uid::log_equal_agents(server, uid);
+            }
+        }
+        Verdict::Keep {
+            newcomer,
+            fingerprint,
+        } => regain(server, uid, state, source, newcomer, fingerprint),
+        Verdict::Bystander | Verdict::NewUid { .. } if is_replaced => {}
+        Verdict::Bystander => return MessageRoute::Bystander,
+        Verdict::NewUid { fingerprint } => {
+            let new = issue(server, uid, state, sender.connection, fingerprint);
+            return MessageRoute::Redirect(new);
+        }
+    }
+    MessageRoute::Serve
 }
 
 /// Handles a pong on a single-agent socket, which may prove that a previous holder of the uid is alive.
@@ -92,24 +134,21 @@ fn serve_as(
 pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
-        let verdict = state.holder.pong(source.connection, now_ms);
-        if matches!(verdict, Some(Verdict::Keep { .. })) {
-            link(state, source);
-            reset_after_conflict(state);
+        let verdict = state.holder.pong(source.connection(), now_ms);
+        if let Some(Verdict::Keep {
+            newcomer,
+            fingerprint,
+        }) = verdict
+        {
+            regain(server, agent.uid, state, source, newcomer, fingerprint);
         }
         verdict
     });
-    if let Some(Verdict::Keep {
-        newcomer,
-        fingerprint,
-    }) = verdict
-    {
+    if let Some(Verdict::Keep { newcomer, .. }) = verdict {
         // There is no message to reply to, so the full state request is pushed.
         server.deferred_full_states.lock().insert(agent.uid);
-        if is_other_node(newcomer) {
-            server.claim_soon(agent);
-        } else {
-            issue(server, agent.uid, newcomer, fingerprint);
+        if newcomer == OTHER_NODE {
+            claims::claim_soon(server, agent);
         }
     }
     matches!(verdict, Some(Verdict::NewUid { .. }))
@@ -123,22 +162,26 @@ fn alias(
     old: InstanceUid,
     requests_uid: bool,
 ) -> Option<InstanceUid> {
+    if !requests_uid && !server.has_aliases.load(Ordering::Acquire) {
+        return None;
+    }
     let now_ms = server.clock.boot_ms();
     let mut aliases = server.aliases.lock();
+    server
+        .has_aliases
+        .store(requests_uid || !aliases.is_empty(), Ordering::Release);
     if requests_uid {
         let fresh = generate_uid(server);
         return Some(aliases.issue(&[Scope::Anywhere], old, fresh, now_ms));
     }
-    if aliases.is_empty() {
-        return None;
-    }
-    aliases.resolve(source.connection, old, now_ms)
+    aliases.resolve(source.connection(), old, now_ms)
 }
 
 /// Issues a new uid to an agent that may not use `old`.
 pub(super) fn issue(
     server: &AgentServer,
     old: InstanceUid,
+    state: &mut ConnectionState,
     connection: ConnectionKey,
     fingerprint: Option<u64>,
 ) -> InstanceUid {
@@ -150,10 +193,11 @@ pub(super) fn issue(
     scopes.extend(fingerprint.map(Scope::Description));
     let fresh = generate_uid(server);
     let now_ms = server.clock.boot_ms();
-    let new = server.aliases.lock().issue(&scopes, old, fresh, now_ms);
-    if let Some(agent) = server.registry.get(old) {
-        agent.with(|state| state.shared_ms = Some(now_ms));
-    }
+    let mut aliases = server.aliases.lock();
+    server.has_aliases.store(true, Ordering::Release);
+    let new = aliases.issue(&scopes, old, fresh, now_ms);
+    drop(aliases);
+    state.conflict.get_or_insert_default().shared_ms = Some(now_ms);
     if new == fresh {
         tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
     }
@@ -164,88 +208,40 @@ fn generate_uid(server: &AgentServer) -> InstanceUid {
     uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
 }
 
-/// Decides which connection may use the uid, and links the agent to it.
-fn resolve_holder(
+/// Gives the uid back to the source's connection. The session is reset, because it describes the newcomer.
+fn regain(
     server: &AgentServer,
-    source: &MessageSource,
-    incoming: &Incoming,
     uid: InstanceUid,
-) -> (Arc<Agent>, Verdict) {
-    let now_ms = server.clock.boot_ms();
-    let description = incoming.message.agent_description.as_ref();
-    let fingerprint =
-        description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
-    let sequence = incoming.message.sequence_num;
-    let mut is_suspect = false;
-    let decide = |state: &mut ConnectionState| {
-        let sender = Sender {
-            connection: source.connection,
-            fingerprint,
-            sequence,
-            previous: state.session.last_sequence(),
-        };
-        let verdict = state.holder.message(sender, now_ms);
-        match verdict {
-            Verdict::Serve | Verdict::TakeOver { .. } => {
-                link(state, source);
-                if state.holder.is_ambiguous() {
-                    state.session.identify_sender();
-                }
-                is_suspect = state.holder.take_suspicion();
-            }
-            Verdict::Keep { .. } => {
-                link(state, source);
-                reset_after_conflict(state);
-            }
-            Verdict::Bystander | Verdict::NewUid { .. } => {}
-        }
-        verdict
-    };
-    let (agent, verdict) = server.with_agent(uid, source.transport, decide);
-    if is_suspect {
-        shared_uid::log_equal_agents(server, uid);
-    }
-    if let Some(description) = description {
-        shared_uid::log_separated(&agent, source, description);
-    }
-    if let Verdict::Keep {
-        newcomer,
-        fingerprint,
-    } = verdict
-        && !is_other_node(newcomer)
-    {
-        issue(server, uid, newcomer, fingerprint);
-    }
-    (agent, verdict)
-}
-
-/// Resets an agent that regains its uid, because the stored state describes the newcomer.
-fn reset_after_conflict(state: &mut ConnectionState) {
+    state: &mut ConnectionState,
+    source: &MessageSource,
+    newcomer: ConnectionKey,
+    fingerprint: Option<u64>,
+) {
+    link(server, uid, state, source);
     state.session.sender_changed();
     state.latest = None;
     state.record_is_foreign = true;
+    if newcomer != OTHER_NODE {
+        issue(server, uid, state, newcomer, fingerprint);
+    }
 }
 
-fn link(state: &mut ConnectionState, source: &MessageSource) {
-    let same = state
-        .link
-        .as_ref()
-        .is_some_and(|link| link.connection == source.connection);
-    if !same {
+fn link(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    source: &MessageSource,
+) {
+    let connection = source.connection();
+    if !state.ownership.uses(connection) {
         state.empty_messages = 0;
-        state.link = Some(AgentLink {
-            connection: source.connection,
-            wake: source.wake.clone(),
-        });
+        state.socket = source.socket().cloned();
+        transitions::apply(server, uid, state, OwnershipEvent::Connected(connection));
     }
-    state
-        .displaced
-        .take_if(|displaced| *displaced == source.connection);
     state.token.clone_from(&source.token);
     state.client = source.client;
-    state.transport = source.transport;
-    state.connected = true;
-    if source.transport == Transport::Http {
+    state.transport = source.transport();
+    if source.transport() == Transport::Http {
         state.heartbeats = true;
     }
 }

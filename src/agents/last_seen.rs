@@ -1,46 +1,48 @@
 //! Tracks the time of an agent's last message and its message interval.
 
+use std::time::Duration;
+
 use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
+use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{ReleaseReason, Transport};
 
-use super::agent::Agent;
-use super::exchange::MessageSource;
+use super::agent::{Agent, ConnectionState};
 use super::server::AgentServer;
+use super::source::MessageSource;
 use crate::telemetry::frames::MessageKind;
 
 /// Records the arrival of a message and updates whether heartbeats are expected.
 pub fn record(
     server: &AgentServer,
-    agent: &Agent,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
     source: &MessageSource,
     kind: MessageKind,
     sequence: u64,
+    now_ms: u64,
 ) {
-    let now_ms = server.clock.boot_ms();
     let wall_ms = server.clock.wall_ms();
-    agent.with(|state| {
-        // A consecutive sequence number shows that the process kept running, however long the gap.
-        let last = state.session.last_sequence();
-        let is_consecutive = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
-        let before = std::mem::replace(&mut state.last_connection, source.connection);
-        if is_consecutive && before == source.connection {
-            let silent_ms = match state.last_seen_ms {
-                0 => away_ms(server, agent.uid),
-                last_seen_ms => now_ms.saturating_sub(last_seen_ms),
-            };
-            state.intervals.record(silent_ms);
-        }
-        state.last_seen_ms = now_ms;
-        state.alive_ms = now_ms;
-        state.seen_wall_ms = wall_ms;
-        state.empty_messages = state
-            .empty_messages
-            .saturating_add(u8::from(kind == MessageKind::Heartbeat));
-        state.heartbeats = source.transport == Transport::Http
-            || state.empty_messages >= 2
-            || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
-    });
+    // A consecutive sequence number shows that the process kept running, however long the gap.
+    let last = state.session.last_sequence();
+    let is_consecutive = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
+    let before = std::mem::replace(&mut state.last_connection, source.connection());
+    if is_consecutive && before == source.connection() {
+        let silent_ms = match state.last_seen_ms {
+            0 => away_ms(server, uid),
+            last_seen_ms => now_ms.saturating_sub(last_seen_ms),
+        };
+        state.intervals.record(silent_ms);
+    }
+    state.last_seen_ms = now_ms;
+    state.alive_ms = now_ms;
+    state.seen_wall_ms = wall_ms;
+    state.empty_messages = state
+        .empty_messages
+        .saturating_add(u8::from(kind == MessageKind::Heartbeat));
+    state.heartbeats = source.transport() == Transport::Http
+        || state.empty_messages >= 2
+        || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
 }
 
 /// Estimates the silence of an agent whose session was released as lost; 0 for other agents.
@@ -59,4 +61,31 @@ fn away_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
             .saturating_sub(released.at_ms);
         since_ms.saturating_add(waited_ms)
     })
+}
+
+/// Records a pong on the agent's socket.
+pub fn record_pong(server: &AgentServer, agent: &Agent, connection: ConnectionKey) {
+    let now_ms = server.clock.boot_ms();
+    agent.with(|state| {
+        let is_linked = state.ownership.uses(connection);
+        if is_linked {
+            state.alive_ms = now_ms;
+        }
+        // Pongs keep an agent from going stale only if no heartbeats are expected.
+        if is_linked && !state.heartbeats {
+            state.last_seen_ms = now_ms;
+        }
+    });
+}
+
+/// Keeps a polling agent from going stale during a retry delay that the server requested
+/// (C-306).
+pub fn extend_deadline(server: &AgentServer, agent: &Agent, wait: Duration) {
+    let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    let until_ms = server.clock.boot_ms().saturating_add(wait_ms);
+    agent.with(|state| {
+        if state.ownership.is_connected() && state.transport == Transport::Http {
+            state.last_seen_ms = state.last_seen_ms.max(until_ms);
+        }
+    });
 }

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::claims;
 use super::server::AgentServer;
 use crate::cluster::origin;
 
@@ -274,14 +275,11 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
     };
     // First reject further grants of the old epoch, then clear the existing ones.
     server.liveness.begin(epoch);
-    server.clear_fences().await;
+    claims::clear_fences(server).await;
     let dropped = server.batches.resume(epoch);
-    server.request_full_states(dropped);
+    claims::request_full_states(server, dropped);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
-    let task_server = server.clone();
-    server
-        .tasks
-        .spawn(async move { task_server.reclaim_all().await });
+    server.tasks.spawn(claims::reclaim_all(server.clone()));
 }
 
 /// Tries to register a new epoch.

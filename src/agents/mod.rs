@@ -1,9 +1,12 @@
 //! Serves the agents connected to this node: ownership, sessions, reports and deliveries.
 //!
 //! Transports pass messages to [`connection`], and [`exchange`] runs them through the pure session
-//! of `ampora_proto`. [`batches`] proposes claims, releases and reports. [`reconcile`] and
+//! of `ampora_proto`. [`ownership`] decides when to claim and release an agent.
+//! [`batches`] proposes claims, releases and reports. [`reconcile`] and
 //! [`delivery`] pass configurations and instructions from the fleet to sessions, and [`timers`]
 //! handles their deadlines.
+//!
+//! [`server::AgentServer`] only holds state, and none of its parts refers back to it. Free functions drive it.
 
 pub mod agent;
 pub mod agent_types;
@@ -27,6 +30,8 @@ pub mod labels;
 pub mod last_seen;
 pub mod liveness;
 pub mod offers;
+pub mod outgoing;
+pub mod ownership;
 pub mod reconcile;
 pub mod recorder;
 pub mod registry;
@@ -36,10 +41,12 @@ pub mod server;
 pub mod shared_uid;
 pub mod silence;
 pub mod sockets;
+pub mod source;
 pub mod sweep;
 pub mod takeovers;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod timers;
+pub mod transitions;
 pub mod undescribed;
 pub mod wake;

@@ -7,8 +7,8 @@ use ampora_raft::ids::{Fence, InstanceUid};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::AgentSet;
-use super::desired;
 use super::server::AgentServer;
+use super::{claims, desired};
 
 /// The number of agents processed before yielding, which takes a few hundred microseconds.
 const AGENTS_PER_YIELD: usize = 256;
@@ -21,7 +21,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         };
         for (uid, fence) in moved {
-            server.session_moved(uid, fence);
+            claims::session_moved(&server, uid, fence);
         }
         for (uid, hash) in forgotten {
             if let Some(agent) = server.registry.get(uid) {
@@ -39,12 +39,12 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     continue;
                 };
                 // Installing a snapshot produces no effects for lost sessions.
-                if let Some(fence) = agent.with(|state| state.fence)
+                if let Some(fence) = agent.fence()
                     && !has_session(&view.fleet, *uid, fence)
                     // The grant may be newer than `view`.
                     && !has_session(&server.consensus.view().fleet, *uid, fence)
                 {
-                    server.session_moved(*uid, fence);
+                    claims::session_moved(&server, *uid, fence);
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();

@@ -128,76 +128,93 @@ fn index_of(kind: EventKind) -> Option<usize> {
     }
 }
 
-impl AgentServer {
-    /// Records the start of a session, followed by the reports held during the claim.
-    pub(super) fn record_connected(
-        &self,
-        uid: InstanceUid,
-        state: &mut ConnectionState,
-        fence: Fence,
-        record: Option<&AgentRecord>,
-    ) {
-        let transport = state.transport;
-        let at_ms = self.clock.wall_ms();
-        self.record_event(uid, fence, at_ms, AgentEvent::Connected { transport });
-        let pending = state.last_reported.held.take();
-        for pending in pending.into_iter().flat_map(|pending| *pending) {
-            if state.last_reported.update(pending.digest, record) {
-                self.record_event(uid, fence, pending.at_ms, pending.event);
-            }
+/// Records the start of a session, followed by the reports held during the claim.
+pub(super) fn record_connected(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    fence: Fence,
+    record: Option<&AgentRecord>,
+) {
+    let transport = state.transport;
+    let at_ms = server.clock.wall_ms();
+    record_event(
+        server,
+        uid,
+        fence,
+        at_ms,
+        AgentEvent::Connected { transport },
+    );
+    let pending = state.last_reported.held.take();
+    for pending in pending.into_iter().flat_map(|pending| *pending) {
+        if state.last_reported.update(pending.digest, record) {
+            record_event(server, uid, fence, pending.at_ms, pending.event);
         }
     }
+}
 
-    /// Records the end of a session. Resets the baseline, because the next owner may get newer
-    /// reports.
-    pub(super) fn record_disconnected(
-        &self,
-        uid: InstanceUid,
-        state: &mut ConnectionState,
-        fence: Fence,
-        why: DisconnectReason,
-    ) {
-        state.last_reported.forget();
-        self.record_event(
-            uid,
-            fence,
-            self.clock.wall_ms(),
-            AgentEvent::Disconnected(why),
-        );
-    }
+/// Records the end of a session. Resets the baseline, because the next owner may get newer
+/// reports.
+pub(super) fn record_disconnected(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    fence: Fence,
+    why: DisconnectReason,
+) {
+    state.last_reported.forget();
+    record_event(
+        server,
+        uid,
+        fence,
+        server.clock.wall_ms(),
+        AgentEvent::Disconnected(why),
+    );
+}
 
-    /// Records the end of the sessions that retention released because their owner died.
-    ///
-    /// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
-    pub fn record_dead_owners(&self, before: &Fleet, removal: &Retention) {
-        let Retention::ForgetAgents { agents, .. } = removal else {
-            return;
-        };
-        let view = self.consensus.view();
-        let at_ms = self.clock.wall_ms();
-        for uid in agents {
-            let session = before.agent_record(*uid).and_then(|record| record.session);
-            let ended = view
-                .fleet
-                .agent_record(*uid)
-                .filter(|record| record.session.is_none());
-            let released = ended.and_then(|record| record.released);
-            let died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
-            if let Some(session) = session.filter(|_| died) {
-                let reason = DisconnectReason::OwnerDied(session.node);
-                self.record_event(*uid, session.fence, at_ms, AgentEvent::Disconnected(reason));
-            }
+/// Records the end of the sessions that retention released because their owner died.
+///
+/// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
+pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retention) {
+    let Retention::ForgetAgents { agents, .. } = removal else {
+        return;
+    };
+    let view = server.consensus.view();
+    let at_ms = server.clock.wall_ms();
+    for uid in agents {
+        let session = before.agent_record(*uid).and_then(|record| record.session);
+        let ended = view
+            .fleet
+            .agent_record(*uid)
+            .filter(|record| record.session.is_none());
+        let released = ended.and_then(|record| record.released);
+        let died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
+        if let Some(session) = session.filter(|_| died) {
+            let reason = DisconnectReason::OwnerDied(session.node);
+            record_event(
+                server,
+                *uid,
+                session.fence,
+                at_ms,
+                AgentEvent::Disconnected(reason),
+            );
         }
     }
+}
 
-    fn record_event(&self, agent: InstanceUid, fence: Fence, at_ms: u64, event: AgentEvent) {
-        self.history.push(PendingEvent {
-            at_ms,
-            agent,
-            fence,
-            event,
-        });
-    }
+fn record_event(
+    server: &AgentServer,
+    agent: InstanceUid,
+    fence: Fence,
+    at_ms: u64,
+    event: AgentEvent,
+) {
+    server.history.push(PendingEvent {
+        at_ms,
+        agent,
+        fence,
+        event,
+    });
 }
 
 /// Records the parts of a report that have changed. `update` and `encoded` are derived from
@@ -215,11 +232,11 @@ pub(super) fn record_report(
     agent.with(|state| {
         let capabilities = state.session.capabilities();
         let mut observe = |digest: ReportDigest, event: &dyn Fn() -> AgentEvent| {
-            if let Some(fence) = state.fence {
+            if let Some(fence) = state.ownership.fence() {
                 if state.last_reported.update(digest, record) {
-                    server.record_event(agent.uid, fence, at_ms, event());
+                    record_event(server, agent.uid, fence, at_ms, event());
                 }
-            } else if state.connected && !state.last_reported.is_repeated(digest) {
+            } else if state.ownership.is_connected() && !state.last_reported.is_repeated(digest) {
                 let event = event();
                 if let Some(held) = server.history.reserve(&event) {
                     state.last_reported.hold(HeldReport {

@@ -9,7 +9,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
 use parking_lot::RwLock;
 
-use super::agent::Agent;
+use super::agent::{Agent, ConnectionState};
 
 /// Enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
@@ -56,42 +56,44 @@ impl Registry {
         self.shard(uid).read().get(&uid).cloned()
     }
 
-    /// Runs `f` on the agent, creating it with `make` if necessary.
+    /// Returns the agent, creating it with `make` if necessary.
     ///
-    /// The agent cannot be removed while `f` runs, so a connection never attaches to an
-    /// unregistered agent.
-    pub fn with<T>(
-        &self,
-        uid: InstanceUid,
-        make: impl FnOnce() -> Agent,
-        f: impl FnOnce(&Agent) -> T,
-    ) -> (Arc<Agent>, T) {
-        let shard = self.shard(uid);
-        {
-            let shard = shard.read();
-            if let Some(agent) = shard.get(&uid) {
-                return (agent.clone(), f(agent));
-            }
-        }
-        // `make` reads the fleet, so call it without the lock.
-        let created = Arc::new(make());
-        let mut shard = shard.write();
-        let agent = shard.entry(uid).or_insert(created);
-        (agent.clone(), f(agent))
+    /// An idle agent can be removed at any time, so check [`ConnectionState::is_removed`] before connecting it.
+    pub fn get_or_insert(&self, uid: InstanceUid, make: impl FnOnce() -> Agent) -> Arc<Agent> {
+        self.get(uid).unwrap_or_else(|| {
+            // `make` reads the fleet, so call it without the lock.
+            let created = Arc::new(make());
+            self.shard(uid)
+                .write()
+                .entry(uid)
+                .or_insert(created)
+                .clone()
+        })
     }
 
-    /// Removes the agent if `gone` returns `true` under the lock.
-    pub fn remove_if(&self, uid: InstanceUid, gone: impl FnOnce(&Agent) -> bool) {
+    /// Removes the agent if `is_idle` returns `true` under its lock.
+    pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&ConnectionState) -> bool) {
         let mut shard = self.shard(uid).write();
-        if shard.get(&uid).is_some_and(|agent| gone(agent)) {
+        let mark = |state: &mut ConnectionState| {
+            state.is_removed = is_idle(state);
+            state.is_removed
+        };
+        if shard.get(&uid).is_some_and(|agent| agent.with(mark)) {
             shard.remove(&uid);
         }
+    }
+
+    /// Iterates over all agents. No lock is held between items.
+    pub fn agents(&self) -> impl Iterator<Item = Arc<Agent>> {
+        self.shards
+            .iter()
+            .flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>())
     }
 
     /// The transport over which the agent is connected here.
     pub fn transport(&self, uid: InstanceUid) -> Option<Transport> {
         self.get(uid)?
-            .with(|state| state.connected.then_some(state.transport))
+            .with(|state| state.ownership.is_connected().then_some(state.transport))
     }
 
     /// All uids, shard by shard.
@@ -107,7 +109,7 @@ impl Registry {
         let agent = self.get(uid)?;
         Some(agent.with(|state| {
             Presence {
-                connected: state.connected,
+                connected: state.ownership.is_connected(),
                 transport: state.transport,
                 seen_wall_ms: state.seen_wall_ms,
                 silent_ms: state

@@ -1,21 +1,21 @@
-//! The state shared by all tasks that serve agents, and the handling of disconnects.
+//! The state shared by all tasks that serve agents.
 //!
 //! This module is independent of the transports, which pass messages through [`super::exchange`].
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use ampora_proto::identity::Aliases;
-use ampora_proto::session::{ConnectionKey, Session, StoredState, still_unhealthy};
+use ampora_proto::session::{StoredState, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::consensus::Consensus;
-use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Transport};
+use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_raft::records::{AgentRecord, ConfigStatus, Session, Transport};
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 
-use super::agent::{Agent, ConnectionState};
+use super::agent::Agent;
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
 use super::bodies::{BodyReporter, ReportedBodies};
@@ -32,12 +32,8 @@ use super::sockets::SocketsByToken;
 use super::takeovers::Takeovers;
 use crate::access::attempts::FailedAttempts;
 use crate::entropy::Entropy;
-use crate::history::event::DisconnectReason;
 use crate::history::queue::HistoryQueue;
 use crate::tasks::Tasks;
-
-/// The interval between checks whether a release has been committed.
-const RELEASE_CHECK_MS: u64 = 500;
 
 /// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +46,32 @@ pub struct AgentSettings {
     pub needs_token: bool,
     /// `agents.max_per_token`.
     pub agents_per_token_max: Option<u32>,
+}
+
+/// The parts of an [`AgentServer`] that differ between a node, the simulator and tests.
+pub struct ServerParts {
+    /// The log and the fleet.
+    pub consensus: Consensus,
+    /// The clocks.
+    pub clock: Arc<dyn Clock>,
+    /// Random numbers.
+    pub entropy: Entropy,
+    /// This node.
+    pub proposer: Proposer,
+    /// This node's epoch and liveness lease.
+    pub liveness: LocalLiveness,
+    /// Renews the liveness lease.
+    pub renewals: Arc<dyn LeaseRenewer>,
+    /// The configuration.
+    pub settings: AgentSettings,
+    /// Unprocessed effects of `apply`.
+    pub changes: Arc<Changes>,
+    /// Bodies that agents reported.
+    pub bodies: ReportedBodies,
+    /// The rate limiter for full state requests.
+    pub full_states: FullStateLimiter,
+    /// Events waiting to be written to history.
+    pub history: HistoryQueue,
 }
 
 /// Serves the agents connected to this node.
@@ -94,6 +116,8 @@ pub struct AgentServer {
     pub capacity: Capacity,
     /// Replacement uids issued to agents.
     pub aliases: Mutex<Aliases>,
+    /// Whether `aliases` may have entries. It changes under their lock, which most messages can then skip.
+    pub has_aliases: AtomicBool,
     /// Agent types that have a metric label.
     pub agent_types: AgentTypes,
     /// Open sockets by enrollment token.
@@ -118,6 +142,39 @@ impl std::fmt::Debug for AgentServer {
 }
 
 impl AgentServer {
+    /// Creates a server without agents.
+    pub fn new(parts: ServerParts) -> Arc<Self> {
+        Arc::new(Self {
+            batches: Arc::new(Batcher::new(parts.liveness.epoch())),
+            consensus: parts.consensus,
+            clock: parts.clock,
+            entropy: parts.entropy,
+            proposer: parts.proposer,
+            liveness: parts.liveness,
+            renewals: parts.renewals,
+            settings: parts.settings,
+            changes: parts.changes,
+            bodies: parts.bodies,
+            full_states: parts.full_states,
+            history: parts.history,
+            tasks: Default::default(),
+            registry: Default::default(),
+            pending_marks: Default::default(),
+            accepted: Default::default(),
+            offers: Default::default(),
+            timers: Default::default(),
+            remote_nodes: Default::default(),
+            takeovers: Default::default(),
+            capacity: Default::default(),
+            aliases: Default::default(),
+            has_aliases: Default::default(),
+            agent_types: Default::default(),
+            sockets: Default::default(),
+            attempts: Default::default(),
+            deferred_full_states: Default::default(),
+        })
+    }
+
     /// Whether offers, commands and marks may be sent. Without a valid lease, a node only
     /// acknowledges messages.
     pub fn may_act(&self) -> bool {
@@ -131,139 +188,34 @@ impl AgentServer {
         BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
     }
 
-    /// Runs `f` on the agent's state, first restoring its session from the fleet if necessary. The
-    /// agent stays registered unless `f` leaves it idle.
-    pub fn with_agent<T>(
-        &self,
-        uid: InstanceUid,
-        transport: Transport,
-        f: impl FnOnce(&mut ConnectionState) -> T,
-    ) -> (Arc<Agent>, T) {
-        self.registry.with(
-            uid,
-            || {
-                let view = self.consensus.view();
-                let record = view.fleet.agent_record(uid);
-                let is_recorded = record.is_some();
-                let known = record.map_or_else(StoredState::default, |record| stored_state(record));
-                let agent = Agent::new(uid, Session::new(uid, &known), transport);
-                agent.with(|state| state.recorded = is_recorded);
-                agent
-            },
-            |agent| agent.with(f),
-        )
+    /// Returns the agent, first restoring its session from the fleet if necessary.
+    pub fn agent(&self, uid: InstanceUid, transport: Transport) -> Arc<Agent> {
+        self.registry.get_or_insert(uid, || {
+            let view = self.consensus.view();
+            let record = view.fleet.agent_record(uid);
+            let stored = record.map_or_else(StoredState::default, |record| stored_state(record));
+            Agent::new(uid, &stored, transport)
+        })
     }
 
-    /// Handles a disconnect. Releases the session unless the agent already uses another connection.
-    pub fn leave(&self, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
-        let released = agent.with(|state| {
-            state.holder.connection_gone(connection);
-            state
-                .displaced
-                .take_if(|displaced| *displaced == connection);
-            if state.link.as_ref().map(|link| link.connection) != Some(connection) {
-                return None;
-            }
-            state.link = None;
-            state.connected = false;
-            state.latest = None;
-            state.empty_messages = 0;
-            state.session.connection_lost(connection);
-            self.schedule(agent.uid, state.session.poll_timeout());
-            let Some(fence) = state.fence.take() else {
-                self.discard_pending(agent.uid, state);
-                return None;
-            };
-            self.record_disconnected(
-                agent.uid,
-                state,
-                fence,
-                DisconnectReason::released(reason, self.proposer.node),
-            );
-            state.session.set_owned(false);
-            Some((fence, state.session.resumable_sequence()))
-        });
-        if let Some((fence, last_sequence)) = released {
-            self.batches
-                .release(agent.uid, fence, reason, last_sequence);
-        }
-        self.drop_if_idle(agent.uid);
+    /// Returns the fence of the agent's session if the fleet gives it to this node in its current epoch.
+    pub fn recorded_fence(&self, uid: InstanceUid) -> Option<Fence> {
+        let session = self.consensus.view().fleet.agent_record(uid)?.session?;
+        (session.node == self.proposer.node && session.epoch == self.liveness.epoch())
+            .then_some(session.fence)
     }
 
-    /// Drops the reports of an agent that disconnected before its claim was granted, since another
-    /// node may get newer ones. The next owner requests the full state.
-    pub(super) fn discard_pending(&self, uid: InstanceUid, state: &mut ConnectionState) {
-        state.last_reported.forget();
-        if self.batches.discard_pending(uid) {
-            state.session.request_full_state();
-        }
-    }
-
-    /// Records a pong on the agent's socket.
-    pub fn record_pong(&self, agent: &Agent, connection: ConnectionKey) {
-        let now_ms = self.clock.boot_ms();
-        agent.with(|state| {
-            let is_linked = state.link.as_ref().map(|link| link.connection) == Some(connection);
-            if is_linked {
-                state.alive_ms = now_ms;
-            }
-            // Pongs keep an agent from going stale only if no heartbeats are expected.
-            if is_linked && !state.heartbeats {
-                state.last_seen_ms = now_ms;
-            }
-        });
+    /// The session of an agent that another live node owns.
+    pub fn owned_elsewhere(&self, uid: InstanceUid) -> Option<Session> {
+        let view = self.consensus.view();
+        let session = view.fleet.valid_session(view.fleet.agent_record(uid)?)?;
+        (session.node != self.proposer.node).then_some(session)
     }
 
     /// Returns the connection state of an agent.
     pub fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let window_ms = self.settings.heartbeat_window_ms;
         self.registry.presence(uid, self.clock.boot_ms(), window_ms)
-    }
-
-    /// Keeps a polling agent from going stale during a retry delay that the server requested
-    /// (C-306).
-    pub fn extend_deadline(&self, agent: &Agent, wait: Duration) {
-        let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-        let until_ms = self.clock.boot_ms().saturating_add(wait_ms);
-        agent.with(|state| {
-            if state.connected && state.transport == Transport::Http {
-                state.last_seen_ms = state.last_seen_ms.max(until_ms);
-            }
-        });
-    }
-
-    /// Removes an idle agent from the registry once its release is committed. An agent that
-    /// reconnects earlier keeps its session state.
-    pub fn drop_if_idle(&self, uid: InstanceUid) {
-        let view = self.consensus.view();
-        let session = view
-            .fleet
-            .agent_record(uid)
-            .and_then(|record| record.session);
-        let is_owner = session.is_some_and(|session| {
-            session.node == self.proposer.node && session.epoch == self.liveness.epoch()
-        });
-        let mut awaits_release = false;
-        self.registry.remove_if(uid, |agent| {
-            agent.with(|state| {
-                let served = state.connected
-                    || state.claiming
-                    || state.fence.is_some()
-                    || state.displaced.is_some();
-                let idle = !served && state.session.can_drop();
-                awaits_release = idle && is_owner;
-                idle && !is_owner
-            })
-        });
-        if awaits_release {
-            self.schedule(uid, Some(self.clock.boot_ms() + RELEASE_CHECK_MS));
-        }
-    }
-
-    /// Moves an agent's record to its new uid (C-068).
-    pub fn rename(&self, from: InstanceUid, to: InstanceUid) {
-        // The outcome is irrelevant: a concurrent rename has the same result.
-        drop(self.batches.rename(from, to));
     }
 
     /// Schedules a timer for the agent's session.

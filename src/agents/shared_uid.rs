@@ -7,10 +7,10 @@ use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 
-use super::agent::Agent;
+use super::agent::ConnectionState;
 use super::convert;
-use super::exchange::MessageSource;
 use super::server::AgentServer;
+use super::source::MessageSource;
 use crate::view::redact;
 
 /// The time for which a uid conflict is a plausible cause.
@@ -21,7 +21,7 @@ const CAUSE: &str = " (another connection used the uid of this agent, probably i
     extension `opamp` from the configuration, so that the collector reports to its supervisor)";
 
 /// Appends the hint to a reported failure if there was a recent uid conflict.
-pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
+pub fn explain(server: &AgentServer, state: &ConnectionState, report: &mut Report) {
     let Some(status) = &mut report.remote_config_status else {
         return;
     };
@@ -30,19 +30,26 @@ pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
     }
     let now_ms = server.clock.boot_ms();
     let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < RECENT_MS;
-    if agent.with(|state| state.shared_ms.is_some_and(is_recent)) {
+    let conflict = state.conflict.as_ref();
+    if conflict.is_some_and(|conflict| conflict.shared_ms.is_some_and(is_recent)) {
         status.error_message.push_str(CAUSE);
     }
 }
 
 /// Logs the name and address of an agent whose duplicate uid was replaced, once its description arrives.
-pub fn log_separated(agent: &Agent, source: &MessageSource, description: &wire::AgentDescription) {
-    let Some(shared) = agent.with(|state| state.former_uid.take()) else {
+pub fn log_separated(
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    source: &MessageSource,
+    description: &wire::AgentDescription,
+) {
+    let conflict = state.conflict.as_mut();
+    let Some(shared) = conflict.and_then(|conflict| conflict.former_uid.take()) else {
         return;
     };
     tracing::warn!(
-        agent.id = %agent.uid,
-        agent.name = &*redact::shared(&convert::description(agent.uid, description).name),
+        agent.id = %uid,
+        agent.name = &*redact::shared(&convert::description(uid, description).name),
         client = source.client.map(tracing::field::display),
         shared.id = %shared,
         "an agent used the uid of another one and now has its own: remove the stored uid from their image"

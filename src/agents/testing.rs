@@ -17,7 +17,7 @@ use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, RegisterNode};
-use ampora_raft::records::{Session, Transport};
+use ampora_raft::records::Session;
 use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::flush::{Flusher, untimed};
@@ -29,15 +29,15 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 
-use super::batches::{Batcher, Proposer};
+use super::batches::Proposer;
 use super::bodies::ReportedBodies;
 use super::changes::Changes;
-use super::exchange::{self, MessageSource};
 use super::full_states::FullStateLimiter;
 use super::liveness::{LeaseRenewer, LocalLiveness};
-use super::server::{AgentServer, AgentSettings};
+use super::server::{AgentServer, AgentSettings, ServerParts};
+use super::source::{Channel, MessageSource};
 use super::wake::{SocketWakeup, Wakeup};
-use super::{batches, delivery, liveness, reconcile};
+use super::{batches, delivery, exchange, liveness, reconcile};
 use crate::clock::SystemClock;
 use crate::cluster::origin;
 use crate::entropy::Entropy;
@@ -210,11 +210,10 @@ impl TestNodes {
         renewals: Arc<dyn LeaseRenewer>,
     ) -> Arc<AgentServer> {
         let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("opens");
-        Arc::new(AgentServer {
+        AgentServer::new(ServerParts {
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
             entropy: Entropy::system(),
-            tasks: Tasks::new(),
             proposer: Proposer {
                 node,
                 agents_max: 1_000,
@@ -227,23 +226,9 @@ impl TestNodes {
                 needs_token: false,
                 agents_per_token_max: None,
             },
-            registry: Default::default(),
-            batches: Arc::new(Batcher::new(epoch)),
             changes,
-            pending_marks: Default::default(),
-            accepted: Default::default(),
-            offers: Default::default(),
             bodies: ReportedBodies::start(files).expect("starts"),
-            timers: Default::default(),
-            remote_nodes: Default::default(),
-            takeovers: Default::default(),
-            capacity: Default::default(),
-            aliases: Default::default(),
-            agent_types: Default::default(),
-            sockets: Default::default(),
-            attempts: Default::default(),
             full_states: FullStateLimiter::new(200, 8 << 20, 0),
-            deferred_full_states: Default::default(),
             history: HistoryQueue::new(),
         })
     }
@@ -340,12 +325,9 @@ impl TestAgent {
             uid: InstanceUid::from_u128(uid | 7 << 76 | 8 << 60),
             server: server.clone(),
             source: MessageSource {
-                connection: ConnectionKey(connection),
-                transport: Transport::WebSocket,
-                wake: Some(wake.clone()),
+                channel: Channel::Socket(ConnectionKey(connection), wake.clone()),
                 client: None,
                 token: None,
-                takes_over: true,
             },
             wake,
             capabilities: CAPABILITIES,
@@ -370,7 +352,7 @@ impl TestAgent {
         let mut bytes = vec![0];
         bytes.extend(message.encode_to_vec());
         let incoming = frame::decode_websocket(bytes.into());
-        let reply = exchange::begin(&self.server, &self.source, incoming);
+        let reply = exchange::handle(&self.server, &self.source, None, incoming);
         let (encoded, _) = reply.resolve().await;
         wire::ServerToAgent::decode(&encoded.bytes[1..]).expect("a reply")
     }
@@ -407,7 +389,7 @@ impl TestAgent {
         let agents = &self.server.registry;
         until(|| {
             let agent = agents.get(self.uid);
-            agent.is_some_and(|agent| agent.with(|state| state.fence.is_some()))
+            agent.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
         })
         .await;
     }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use ampora_raft::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
-use super::agent::{ConnectionState, POLLS};
+use super::agent::POLLS;
 use super::server::AgentServer;
 use super::undescribed::Undescribed;
+use super::{delivery, transitions};
 
 /// The timer resolution, fine enough for deadlines that are given in seconds.
 const TICK: Duration = Duration::from_millis(250);
@@ -66,11 +67,15 @@ fn fire_due_timers(server: &AgentServer) {
         let Some(agent) = server.registry.get(uid) else {
             continue;
         };
-        let (events, next_ms) = agent.handle_timeout(now_ms);
-        server.finish_deliveries(&agent, events);
+        let next_ms = agent.with(|state| {
+            let events = state.session.handle_timeout(now_ms);
+            delivery::finish(server, uid, state, events);
+            state.session.poll_timeout()
+        });
+        agent.wake();
         // Always schedule in the future, so that this loop terminates.
         server.schedule(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
-        server.drop_if_idle(uid);
+        transitions::drop_if_idle(server, uid);
     }
 }
 
@@ -113,18 +118,15 @@ fn request_deferred_states(server: &AgentServer) {
 pub(super) fn release_silent_polls(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     let window_ms = server.settings.heartbeat_window_ms;
-    for uid in server.registry.uids() {
-        let Some(agent) = server.registry.get(uid) else {
-            continue;
-        };
+    for agent in server.registry.agents() {
         let silent = agent.with(|state| {
             state.transport == Transport::Http
-                && state.connected
+                && state.ownership.is_connected()
                 && now_ms.saturating_sub(state.last_seen_ms)
                     > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
         if silent {
-            server.leave(&agent, POLLS, ReleaseReason::Lost);
+            transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
         }
     }
 }
@@ -135,27 +137,17 @@ pub(super) fn release_silent_polls(server: &AgentServer) {
 /// because claiming a released session does not notify its previous owner.
 fn abandon_stranded_instructions(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
-    for uid in server.registry.uids() {
-        let Some(agent) = server.registry.get(uid) else {
+    for agent in server.registry.agents() {
+        let mut state = agent.lock();
+        if !state.ownership.is_absent() || state.session.is_idle() {
             continue;
-        };
-        let is_stranded = |state: &ConnectionState| {
-            let is_here = state.connected || state.claiming || state.fence.is_some();
-            !is_here && !state.session.is_idle()
-        };
-        let away_ms = agent
-            .with(|state| is_stranded(state).then_some(now_ms.saturating_sub(state.last_seen_ms)));
-        let Some(away_ms) = away_ms else {
-            continue;
-        };
-        let moved = server.owned_elsewhere(uid).is_some();
-        if moved || away_ms > INSTRUCTION_TTL_MS {
-            let events = agent.with(|state| match is_stranded(state) {
-                true => state.session.abandon_instructions(moved),
-                false => Vec::new(),
-            });
-            server.finish_deliveries(&agent, events);
-            server.drop_if_idle(uid);
+        }
+        let moved = server.owned_elsewhere(agent.uid).is_some();
+        if moved || now_ms.saturating_sub(state.last_seen_ms) > INSTRUCTION_TTL_MS {
+            let events = state.session.abandon_instructions(moved);
+            delivery::finish(server, agent.uid, &state, events);
+            drop(state);
+            transitions::drop_if_idle(server, agent.uid);
         }
     }
 }

@@ -40,7 +40,12 @@ impl Undescribed {
         });
         let connected = own.filter_map(|record| {
             let agent = server.registry.get(record.uid)?;
-            agent.with(|state| state.connected.then_some((record.uid, state.client)))
+            agent.with(|state| {
+                state
+                    .ownership
+                    .is_connected()
+                    .then_some((record.uid, state.client))
+            })
         });
         let clients: BTreeMap<_, _> = connected.collect();
         let due = self.due(clients.keys().copied(), now_ms);

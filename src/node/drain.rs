@@ -15,6 +15,7 @@ use super::backend::NodeBackend;
 use super::run::NodeTasks;
 use crate::agents::agent::POLLS;
 use crate::agents::server::AgentServer;
+use crate::agents::transitions;
 use crate::cluster::origin;
 use crate::config::Config;
 
@@ -125,7 +126,7 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: Sh
         if server.registry.transport(uid) == Some(Transport::Http)
             && let Some(agent) = server.registry.get(uid)
         {
-            server.leave(&agent, POLLS, ReleaseReason::Drained);
+            transitions::leave(server, &agent, POLLS, ReleaseReason::Drained);
         }
     }
     parts.admin.stop();

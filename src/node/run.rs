@@ -24,13 +24,13 @@ use super::peer_service::PeerService;
 use super::startup::{self, RaftRuntime, RunningLog};
 use super::usage::UsageMeter;
 use super::{drain, duties, resume};
-use crate::agents::batches::{Batcher, Proposer};
+use crate::agents::batches::Proposer;
 use crate::agents::bodies::ReportedBodies;
 use crate::agents::changes::Changes;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::full_states::FullStateLimiter;
 use crate::agents::liveness::LocalLiveness;
-use crate::agents::server::{AgentServer, AgentSettings};
+use crate::agents::server::{AgentServer, AgentSettings, ServerParts};
 use crate::api::{Api, Dashboard};
 use crate::clock::SystemClock;
 use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
@@ -340,11 +340,10 @@ fn server(
         needs_token: config.opamp.auth == Some(Auth::Token),
         agents_per_token_max: config.agents.max_per_token,
     };
-    let server = Arc::new(AgentServer {
+    let server = AgentServer::new(ServerParts {
         consensus: log.consensus.clone(),
         clock,
         entropy: Entropy::system(),
-        tasks: Tasks::new(),
         proposer: Proposer {
             node,
             agents_max: config.agents.max,
@@ -352,22 +351,8 @@ fn server(
         liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
         renewals: Arc::new(log.consensus.clone()),
         settings,
-        registry: Default::default(),
-        batches: Arc::new(Batcher::new(epoch)),
         changes,
-        pending_marks: Default::default(),
-        accepted: Default::default(),
-        offers: Default::default(),
         bodies,
-        timers: Default::default(),
-        remote_nodes: Default::default(),
-        takeovers: Default::default(),
-        capacity: Default::default(),
-        aliases: Default::default(),
-        agent_types: Default::default(),
-        sockets: Default::default(),
-        attempts: Default::default(),
-        deferred_full_states: Default::default(),
         history: history.queue.clone(),
         full_states: FullStateLimiter::new(
             config.opamp.full_states_per_second,

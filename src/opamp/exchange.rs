@@ -11,33 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 
-/// The transport that a client uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Transport {
-    /// A WebSocket, on which the server may send at any time.
-    WebSocket,
-    /// Plain HTTP: one reply per request, with no state tied to the TCP connection (C-050).
-    Http,
-}
-
-impl Transport {
-    /// Returns the value of metric labels and of the API.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::WebSocket => "websocket",
-            Self::Http => "http",
-        }
-    }
-}
-
 /// The client at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientInfo {
     /// The client's address, as reported by trusted proxies if there are any.
     pub client: IpAddr,
-    /// The transport in use.
-    pub transport: Transport,
     /// Number of the TCP connection, unique within the process.
     pub connection: u64,
     /// The token ID returned by [`AgentHandler::admit`]; `None` if tokens are not required.

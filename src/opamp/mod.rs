@@ -18,6 +18,6 @@ mod socket;
 
 pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
-    RetryAfter, Transport,
+    RetryAfter,
 };
 pub use listener::serve;

@@ -12,7 +12,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 
 use super::admission::Overloaded;
-use super::exchange::{AgentHandler, AuthFailure, ClientInfo, Transport};
+use super::exchange::{AgentHandler, AuthFailure, ClientInfo};
 use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
 use crate::telemetry::frames::{RejectReason, rejected};
@@ -125,7 +125,7 @@ async fn exchange<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     let client = connection.client(request.headers());
-    let peer = peer(connection, client, Transport::Http, token);
+    let peer = peer(connection, client, token);
     let (response, malformed) = poll::respond(&connection.shared, peer, request).await;
     if malformed {
         tracing::debug!(
@@ -142,12 +142,10 @@ async fn exchange<A: AgentHandler>(
 pub(super) fn peer<A: AgentHandler>(
     connection: &HttpConnection<A>,
     client: IpAddr,
-    transport: Transport,
     token: Option<Arc<str>>,
 ) -> ClientInfo {
     ClientInfo {
         client,
-        transport,
         connection: connection.number,
         token,
     }

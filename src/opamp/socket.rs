@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, O
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::exchange::{AgentConnection, AgentHandler, CloseReason, Push, Transport};
+use super::exchange::{AgentConnection, AgentHandler, CloseReason, Push};
 use super::frame_reader::FrameReader;
 use super::limits::{CLOSE_WAIT, WRITE_BYTES_PER_SECOND_MIN};
 use super::listener::{AdmissionPermit, HttpConnection, OpampListener};
@@ -62,7 +62,7 @@ pub(super) fn open<A: AgentHandler>(
             tracing::error!("an upgraded connection has an unexpected stream type");
             return;
         };
-        let peer = route::peer(&connection, client, Transport::WebSocket, token);
+        let peer = route::peer(&connection, client, token);
         tracing::debug!(connection = peer.connection, client.address = %client, "a socket opened");
         let shared = connection.shared.clone();
         // Free the HTTP state, since a socket lives for hours.

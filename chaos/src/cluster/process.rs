@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ampora::agents::batches::{self, Batcher, Proposer};
+use ampora::agents::batches::{self, Proposer};
 use ampora::agents::bodies::ReportedBodies;
 use ampora::agents::changes::Changes;
 use ampora::agents::full_states::FullStateLimiter;
 use ampora::agents::liveness::{self, LocalLiveness};
-use ampora::agents::server::{AgentServer, AgentSettings};
+use ampora::agents::server::{AgentServer, AgentSettings, ServerParts};
 use ampora::agents::{delivery, reconcile, silence, timers};
 use ampora::cluster::origin;
 use ampora::duties::leases;
@@ -264,11 +264,10 @@ fn server(
 ) -> anyhow::Result<Arc<AgentServer>> {
     let node = environment.handle.node;
     let files = Bodies::open(&environment.bodies.join(environment.handle.name()))?;
-    Ok(Arc::new(AgentServer {
+    Ok(AgentServer::new(ServerParts {
         consensus: consensus.clone(),
         clock: environment.clocks.clone(),
         entropy: entropy(Rng::new(environment.rng.clone().number(), 2)),
-        tasks: Tasks::new(),
         proposer: Proposer {
             node,
             agents_max: 1_000,
@@ -281,23 +280,9 @@ fn server(
             needs_token: false,
             agents_per_token_max: None,
         },
-        registry: Default::default(),
-        batches: Arc::new(Batcher::new(epoch)),
         changes,
-        pending_marks: Default::default(),
-        accepted: Default::default(),
-        offers: Default::default(),
         bodies: ReportedBodies::start(files)?,
-        timers: Default::default(),
-        takeovers: Default::default(),
-        capacity: Default::default(),
-        remote_nodes: Default::default(),
-        aliases: Default::default(),
-        agent_types: Default::default(),
-        sockets: Default::default(),
-        attempts: Default::default(),
         full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, environment.clocks.boot_ms()),
-        deferred_full_states: Default::default(),
         history: Default::default(),
     }))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora::agents::connection::AgentEndpoint;
 use ampora::agents::server::AgentServer;
-use ampora::opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push, Transport};
+use ampora::opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push};
 
 use crate::handle::NewConnection;
 use crate::invariants::Oracle;
@@ -21,7 +21,6 @@ pub(super) async fn serve(
 ) {
     let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        transport: Transport::WebSocket,
         connection: number,
         token: None,
     });

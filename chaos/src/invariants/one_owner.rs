@@ -64,7 +64,7 @@ pub(super) fn acted(
 ) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let agent = server.registry.get(uid);
-    let Some(fence) = agent.and_then(|agent| agent.with(|state| state.fence)) else {
+    let Some(fence) = agent.and_then(|agent| agent.fence()) else {
         let why = format_args!("n{node} acts for {uid} without a session");
         return trace.violation("one_owner", why);
     };

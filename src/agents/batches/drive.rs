@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
+use crate::agents::claims::request_full_states;
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
@@ -56,7 +57,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         match commit(&server, number, batch, &mut withheld, &stop).await {
             BatchResult::Committed(done, ignored) => {
-                server.request_full_states(ignored);
+                request_full_states(&server, ignored);
                 batches.mark_committed(&done);
                 number += 1;
                 let ops = overtaken_reports(&done, &mut withheld);
@@ -67,12 +68,15 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 }
             }
             BatchResult::Fenced(batch) => {
-                server.request_full_states(batches.requeue(batch));
+                request_full_states(&server, batches.requeue(batch));
                 server.liveness.recheck(epoch);
             }
             BatchResult::Rejected(done) => {
                 batches.mark_committed(&done);
-                server.request_full_states(done.iter().filter_map(Completion::reported).collect());
+                request_full_states(
+                    &server,
+                    done.iter().filter_map(Completion::reported).collect(),
+                );
             }
             BatchResult::Stopped => return,
         }

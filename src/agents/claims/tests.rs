@@ -7,8 +7,10 @@ use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
 use crate::agents::agent::Agent;
 use crate::agents::delivery::hand_over;
+use crate::agents::last_seen::record_pong;
 use crate::agents::server::AgentServer;
 use crate::agents::testing::{TestAgent, TestNodes, run, until};
+use crate::agents::transitions;
 use crate::agents::wake::Wakeup;
 
 /// `AgentIdentification` of a reply.
@@ -32,15 +34,21 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         let there = agent(nodes.node(1), &first);
-        until(|| there.with(|state| state.fence.is_none() && !state.connected)).await;
+        until(|| {
+            there.with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())
+        })
+        .await;
         until(|| first.was_woken(Wakeup::Ping)).await;
         // A late message on the old socket changes nothing.
         first.heartbeat().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         // Neither does closing that socket.
-        nodes
-            .node(1)
-            .leave(&there, first.source.connection, ReleaseReason::Lost);
+        transitions::leave(
+            nodes.node(1),
+            &there,
+            first.source.connection(),
+            ReleaseReason::Lost,
+        );
         assert!(nodes.node(1).registry.get(first.uid).is_none());
         assert_eq!(nodes.owner(first.uid), Some(2));
     });
@@ -55,7 +63,7 @@ fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         let there = agent(nodes.node(1), &first);
-        until(|| there.with(|state| !state.connected)).await;
+        until(|| there.with(|state| !state.ownership.is_connected())).await;
         // One message that was in flight, then two signs of life.
         for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
             nodes.advance(pause_ms);
@@ -82,7 +90,12 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
             assert_eq!(new_uid(&client.heartbeat().await), None);
             let server = client.server.clone();
             if let Some(agent) = server.registry.get(client.uid) {
-                server.leave(&agent, client.source.connection, ReleaseReason::Lost);
+                transitions::leave(
+                    &server,
+                    &agent,
+                    client.source.connection(),
+                    ReleaseReason::Lost,
+                );
             }
             let next = nodes.node(if connection % 2 == 0 { 1 } else { 2 });
             client = client.reconnect_to(next, connection);
@@ -111,7 +124,7 @@ fn a_late_claim_of_a_dead_connection_gives_up() {
         let nodes = TestNodes::start(2).await;
         let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
-        until(|| agent.with(|state| !state.claiming)).await;
+        until(|| agent.with(|state| !state.ownership.is_claiming())).await;
         assert_eq!(nodes.owner(late.uid), Some(2));
     });
 }
@@ -123,9 +136,9 @@ fn a_late_claim_of_a_live_connection_wins() {
         let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         nodes.advance(1);
-        nodes.node(1).record_pong(&agent, late.source.connection);
+        record_pong(nodes.node(1), &agent, late.source.connection());
         until(|| nodes.owner(late.uid) == Some(1)).await;
-        until(|| agent.with(|state| state.fence.is_some())).await;
+        until(|| agent.with(|state| state.ownership.is_owned())).await;
     });
 }
 
@@ -155,7 +168,7 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         until(|| nodes.node(2).may_act()).await;
         assert_eq!(nodes.owner(goes.uid), Some(1));
         let gone = agent(nodes.node(2), &goes);
-        until(|| gone.with(|state| !state.connected)).await;
+        until(|| gone.with(|state| !state.ownership.is_connected())).await;
         // Reports are committed again.
         stays.report_health("well").await;
         until(|| {
@@ -188,10 +201,11 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.send_description().await;
         let there = agent(nodes.node(1), &first);
-        until(|| there.with(|state| !state.connected)).await;
-        nodes.node(2).leave(
+        until(|| there.with(|state| !state.ownership.is_connected())).await;
+        transitions::leave(
+            nodes.node(2),
             &agent(nodes.node(2), &second),
-            second.source.connection,
+            second.source.connection(),
             ReleaseReason::Lost,
         );
         until(|| nodes.session(first.uid).is_none()).await;
@@ -321,11 +335,11 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         let mut dead = agent_there.reconnect_to(slow, 20);
         dead.report_health("old").await;
         let there = agent(slow, &dead);
-        slow.leave(&there, dead.source.connection, ReleaseReason::Lost);
+        transitions::leave(slow, &there, dead.source.connection(), ReleaseReason::Lost);
         agent_there.report_health("new").await;
         until(|| health(&nodes, &dead).as_deref() == Some("new")).await;
         slow.batches.set_paused(false);
-        until(|| there.with(|state| !state.claiming)).await;
+        until(|| there.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(dead.uid).is_none()).await;
         assert_eq!(health(&nodes, &dead).as_deref(), Some("new"));
     });
@@ -337,9 +351,10 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         let nodes = TestNodes::start(3).await;
         let mut client = TestAgent::new(nodes.node(1), 1, 10);
         client.send_description().await;
-        nodes.node(1).leave(
+        transitions::leave(
+            nodes.node(1),
             &agent(nodes.node(1), &client),
-            client.source.connection,
+            client.source.connection(),
             ReleaseReason::Lost,
         );
         until(|| nodes.session(client.uid).is_none()).await;
@@ -348,9 +363,14 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         let mut client = client.reconnect_to(slow, 20);
         client.report_health("dropped").await;
         let there = agent(slow, &client);
-        slow.leave(&there, client.source.connection, ReleaseReason::Lost);
+        transitions::leave(
+            slow,
+            &there,
+            client.source.connection(),
+            ReleaseReason::Lost,
+        );
         slow.batches.set_paused(false);
-        until(|| there.with(|state| !state.claiming)).await;
+        until(|| there.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
         let reply = client.heartbeat().await;
@@ -383,7 +403,7 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         until(|| nodes.owner(client.uid) == Some(1)).await;
         slow.batches.set_paused(true);
         let here = agent(slow, &client);
-        slow.leave(&here, client.source.connection, ReleaseReason::Lost);
+        transitions::leave(slow, &here, client.source.connection(), ReleaseReason::Lost);
         let mut back = client.reconnect_to(slow, 11);
         back.report_health("back").await;
         // Another node takes the session before the release is committed.
@@ -392,8 +412,8 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         until(|| nodes.owner(client.uid) == Some(2)).await;
         until(|| here.with(|state| state.session.resumable_sequence().is_none())).await;
         let there = agent(nodes.node(2), &passing);
-        let connection = passing.source.connection;
-        nodes.node(2).leave(&there, connection, ReleaseReason::Lost);
+        let connection = passing.source.connection();
+        transitions::leave(nodes.node(2), &there, connection, ReleaseReason::Lost);
         until(|| nodes.session(client.uid).is_none()).await;
         slow.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;

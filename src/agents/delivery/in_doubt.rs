@@ -137,7 +137,7 @@ pub(super) fn check(
 pub(super) fn resolve_departed(server: &AgentServer) {
     for (uid, dispatch) in server.pending_marks.in_doubt.all() {
         let agent = server.registry.get(uid);
-        let fence = agent.and_then(|agent| agent.acting_fence());
+        let fence = agent.and_then(|agent| agent.fence());
         if fence.is_none() && check(server, dispatch, uid, None) == MarkStatus::Finished {
             server.pending_marks.in_doubt.forget(uid, dispatch);
         }

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::agent::Agent;
+use super::agent::{Agent, ConnectionState};
 use super::changes::AgentSet;
 use super::server::AgentServer;
 use crate::cluster::origin;
@@ -70,63 +70,60 @@ impl PendingMarks {
     }
 }
 
-impl AgentServer {
-    /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
-    /// push is read from the fleet.
-    pub fn finish_deliveries(&self, agent: &Agent, events: Vec<SessionEvent>) {
-        let events = self.explain_restarts(agent.uid, events);
-        if events.is_empty() {
-            return;
-        }
-        let is_owned = agent.with(|state| state.fence.is_some());
-        if is_owned {
-            self.pending_marks.finish_deliveries(agent.uid, events);
-            return;
-        }
-        let view = self.consensus.view();
-        let (pushes, rest) = events.into_iter().partition(|event| {
-            matches!(
-                event,
-                SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)
-            )
+/// Turns session events into marks. If this node no longer owns the agent, the outcome of a
+/// push is read from the fleet.
+pub(super) fn finish(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &ConnectionState,
+    events: Vec<SessionEvent>,
+) {
+    let events = explain_restarts(server, uid, events);
+    if events.is_empty() {
+        return;
+    }
+    if state.ownership.is_owned() {
+        server.pending_marks.finish_deliveries(uid, events);
+        return;
+    }
+    let view = server.consensus.view();
+    let (pushes, rest) = events.into_iter().partition(|event| {
+        matches!(
+            event,
+            SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)
+        )
+    });
+    server.pending_marks.finish_deliveries(uid, rest);
+    let pushes: Vec<SessionEvent> = pushes;
+    for mark in pushes.into_iter().filter_map(|event| mark_of(uid, event)) {
+        let delivery = view.fleet.delivery(mark.dispatch, uid);
+        let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
+        server.pending_marks.add(Mark {
+            to: to.unwrap_or(mark.to),
+            ..mark
         });
-        self.pending_marks.finish_deliveries(agent.uid, rest);
-        let pushes: Vec<SessionEvent> = pushes;
-        for mark in pushes
-            .into_iter()
-            .filter_map(|event| mark_of(agent.uid, event))
-        {
-            let delivery = view.fleet.delivery(mark.dispatch, agent.uid);
-            let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
-            self.pending_marks.add(Mark {
-                to: to.unwrap_or(mark.to),
+    }
+}
+
+/// Fails timed-out restarts with an explanation, and returns all other events.
+fn explain_restarts(
+    server: &AgentServer,
+    agent: InstanceUid,
+    mut events: Vec<SessionEvent>,
+) -> Vec<SessionEvent> {
+    for event in events.extract_if(.., |event| {
+        matches!(event, SessionEvent::RestartTimedOut(_))
+    }) {
+        let view = server.consensus.view();
+        let error = restarts::error(&view.fleet, agent, server.clock.wall_ms());
+        if let Some(mark) = mark_of(agent, event) {
+            server.pending_marks.add(Mark {
+                to: MarkTo::Failed(error),
                 ..mark
             });
         }
     }
-}
-
-impl AgentServer {
-    /// Fails timed-out restarts with an explanation, and returns all other events.
-    fn explain_restarts(
-        &self,
-        agent: InstanceUid,
-        mut events: Vec<SessionEvent>,
-    ) -> Vec<SessionEvent> {
-        for event in events.extract_if(.., |event| {
-            matches!(event, SessionEvent::RestartTimedOut(_))
-        }) {
-            let view = self.consensus.view();
-            let error = restarts::error(&view.fleet, agent, self.clock.wall_ms());
-            if let Some(mark) = mark_of(agent, event) {
-                self.pending_marks.add(Mark {
-                    to: MarkTo::Failed(error),
-                    ..mark
-                });
-            }
-        }
-        events
-    }
+    events
 }
 
 fn mark_of(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
@@ -248,7 +245,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
     waiting.sort_unstable();
     waiting.dedup();
     for dispatch in waiting {
-        let Some(fence) = agent.acting_fence().filter(|_| server.may_act()) else {
+        let Some(fence) = agent.fence().filter(|_| server.may_act()) else {
             return;
         };
         let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {

@@ -10,7 +10,7 @@ use super::*;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::testing::{TestNodes, run, until};
 use crate::agents::timers::release_silent_polls;
-use crate::opamp::{AgentHandler, Transport as By};
+use crate::opamp::AgentHandler as By;
 
 /// An in-memory link to another node.
 struct TestLink {
@@ -66,7 +66,6 @@ impl Poller {
         }
         let peer = ClientInfo {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            transport: By::Http,
             connection: 1,
             token: None,
         };

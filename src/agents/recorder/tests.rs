@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::agents::testing::{TestAgent, TestNodes, run, until};
+use crate::agents::transitions;
 
 /// Drains the history queue and returns the kinds of its events.
 fn kinds(server: &AgentServer) -> Vec<EventKind> {
@@ -205,7 +206,12 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let here = agent.server.clone();
             let served = here.registry.get(agent.uid).expect("is served");
-            here.leave(&served, agent.source.connection, ReleaseReason::Lost);
+            transitions::leave(
+                &here,
+                &served,
+                agent.source.connection(),
+                ReleaseReason::Lost,
+            );
             assert_eq!(disconnect_reasons(&here), [DisconnectReason::Lost]);
             agent = agent.reconnect_to(nodes.node(number), connection);
             agent.connect().await;
@@ -264,7 +270,12 @@ fn disconnect_events_carry_their_reason() {
         assert_eq!(disconnect_reasons(server), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
         if let Some(served) = server.registry.get(agent.uid) {
-            server.leave(&served, agent.source.connection, ReleaseReason::Lost);
+            transitions::leave(
+                server,
+                &served,
+                agent.source.connection(),
+                ReleaseReason::Lost,
+            );
         }
         assert_eq!(disconnect_reasons(server), []);
         for (connection, reason, ended) in [
@@ -274,7 +285,7 @@ fn disconnect_events_carry_their_reason() {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
             let served = server.registry.get(agent.uid).expect("is served");
-            server.leave(&served, agent.source.connection, reason);
+            transitions::leave(server, &served, agent.source.connection(), reason);
             assert_eq!(disconnect_reasons(server), [ended]);
         }
         agent = agent.reconnect_to(server, 13);
@@ -332,7 +343,12 @@ fn held_reports_are_dropped_on_disconnect() {
         agent.send(effective("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
         let served = server.registry.get(agent.uid).expect("is served");
-        server.leave(&served, agent.source.connection, ReleaseReason::Lost);
+        transitions::leave(
+            server,
+            &served,
+            agent.source.connection(),
+            ReleaseReason::Lost,
+        );
         assert_eq!(server.history.reserved_bytes(), 0);
         server.batches.set_paused(false);
         let is_released = || {
@@ -360,10 +376,10 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
             bare_after_ms: u64::MAX,
         };
         let server = nodes.node(1);
-        server.record_dead_owners(&before.fleet, &removal);
+        super::record_dead_owners(server, &before.fleet, &removal);
         assert_eq!(disconnect_reasons(server), [], "nothing has happened yet");
         nodes.propose(Proposal::Retention(removal.clone())).await;
-        server.record_dead_owners(&before.fleet, &removal);
+        super::record_dead_owners(server, &before.fleet, &removal);
         let events = server.history.take_all();
         assert_eq!(events.len(), 1);
         assert_eq!((events[0].agent, events[0].fence), (agent.uid, fence));
@@ -374,7 +390,7 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         // The next pass finds nothing.
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(removal.clone())).await;
-        server.record_dead_owners(&before.fleet, &removal);
+        super::record_dead_owners(server, &before.fleet, &removal);
         assert_eq!(disconnect_reasons(server), []);
     });
 }

@@ -15,6 +15,7 @@ use ampora_raft::selector::Selector;
 use crate::agents::server::AgentServer;
 use crate::agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use crate::agents::timers;
+use crate::agents::transitions;
 use crate::duties::leases;
 use crate::tasks::Tasks;
 
@@ -67,8 +68,8 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         nodes.reconnect(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let agent = nodes.node(2).registry.get(client.uid).expect("is served");
-        until(|| agent.acting_fence().is_some()).await;
-        let pushed = agent.next_push(client.source.connection, 0);
+        until(|| agent.fence().is_some()).await;
+        let pushed = agent.next_push(client.source.connection(), 0);
         assert!(pushed.is_none_or(|push| push.message.command.is_none()));
         assert_eq!(current_state(), Some(unknown));
         tasks.stop();
@@ -87,7 +88,7 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         let mut push = None;
         until(|| {
-            push = agent.next_push(client.source.connection, 0);
+            push = agent.next_push(client.source.connection(), 0);
             push.is_some()
         })
         .await;
@@ -112,9 +113,12 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let current_state = || state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         let agent = nodes.node(2).registry.get(client.uid).expect("is served");
-        nodes
-            .node(2)
-            .leave(&agent, client.source.connection, ReleaseReason::Lost);
+        transitions::leave(
+            nodes.node(2),
+            &agent,
+            client.source.connection(),
+            ReleaseReason::Lost,
+        );
         until(|| nodes.owner(client.uid).is_none()).await;
         let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
         elsewhere.send_description().await;
@@ -131,7 +135,7 @@ async fn dispatch_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let agent = nodes.node(1).registry.get(client.uid).expect("is served");
     let mut push = None;
     until(|| {
-        push = agent.next_push(client.source.connection, nodes.node(1).clock.boot_ms());
+        push = agent.next_push(client.source.connection(), nodes.node(1).clock.boot_ms());
         push.is_some()
     })
     .await;
@@ -177,7 +181,12 @@ fn unconfirmed_restart_explains_the_cause() {
                 }
                 2 => {
                     let agent = server.registry.get(client.uid).expect("is served");
-                    server.leave(&agent, client.source.connection, ReleaseReason::Lost);
+                    transitions::leave(
+                        server,
+                        &agent,
+                        client.source.connection(),
+                        ReleaseReason::Lost,
+                    );
                     TestAgent::new(server, 99, 99).connect().await;
                     until(|| nodes.owner(client.uid).is_none()).await;
                 }

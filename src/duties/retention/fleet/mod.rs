@@ -14,6 +14,7 @@ use ampora_raft::proposal::{Proposal, Retention};
 
 pub(crate) use self::planner::RetentionRules;
 use self::planner::{RetentionPlanner, RetentionStep};
+use crate::agents::recorder::record_dead_owners;
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
 use crate::telemetry::history::DropReason;
@@ -65,7 +66,7 @@ async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
     let proposal = Proposal::Retention(removal.clone());
     match lease.propose(proposal).await {
         Ok(committed) => {
-            server.record_dead_owners(&before.fleet, &removal);
+            record_dead_owners(server, &before.fleet, &removal);
             let Outcome::Removed { count, more } = committed.outcome else {
                 tracing::warn!(outcome = ?committed.outcome, what, "retention was refused");
                 return None;

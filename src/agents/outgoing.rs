@@ -1,0 +1,158 @@
+//! Encodes replies and pushes, and records them once they are written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_proto::capabilities::server::ANNOUNCED;
+use ampora_proto::session::{InstructionId, Outgoing};
+use ampora_proto::{frame, wire};
+use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::records::{AgentUpdate, Transport};
+use bytes::Bytes;
+
+use super::agent::Agent;
+use super::server::AgentServer;
+use crate::telemetry::names;
+
+/// The retry delay for an agent above a limit: the protocol's recommended minimum (C-304).
+const REFUSED_RETRY: Duration = Duration::from_secs(30);
+
+/// The error message for agents above `agents.max`.
+pub const AGENTS_MAX: &str = "the cluster has reached its agent limit (agents.max)";
+
+/// An encoded reply or push.
+#[derive(Debug)]
+pub struct EncodedMessage {
+    /// The bytes, framed for the transport.
+    pub bytes: Bytes,
+    /// The bookkeeping to do after the write.
+    pub written: Option<WriteReceipt>,
+    /// Whether the agent's message was skipped because another node won the claim.
+    pub not_processed: bool,
+}
+
+/// The offer and instructions in a message, to be recorded once it is written.
+#[derive(Debug)]
+pub struct WriteReceipt {
+    agent: Arc<Agent>,
+    offer: Option<[u8; 32]>,
+    marks: Vec<InstructionId>,
+}
+
+/// Attaches the body of an offer and frames the message. An oversized or unreadable offer is
+/// omitted, but the agent is still acknowledged (C-034, C-059).
+pub async fn build(
+    server: &Arc<AgentServer>,
+    agent: &Arc<Agent>,
+    transport: Transport,
+    outgoing: Outgoing,
+) -> EncodedMessage {
+    let mut outgoing = outgoing;
+    let mut body = None;
+    if let Some(hash) = outgoing.offer {
+        match server.offers.get(ConfigHash(hash), &server.consensus).await {
+            Ok(encoded) if fits(server, &outgoing.message, &encoded) => body = Some(encoded),
+            Ok(encoded) => {
+                outgoing.offer = None;
+                agent.with(|state| state.session.offer_discarded(hash));
+                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "oversize").increment(1);
+                tracing::warn!(
+                    agent.id = %agent.uid,
+                    offer_bytes = encoded.len(),
+                    limit_bytes = server.settings.message_bytes_max,
+                    "an offer exceeds the message size limit and was not sent"
+                );
+            }
+            Err(error) => {
+                outgoing.offer = None;
+                metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
+                tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
+            }
+        }
+    }
+    framed(agent, transport, outgoing, body.as_ref())
+}
+
+/// Frames a message for its transport.
+pub(super) fn framed(
+    agent: &Arc<Agent>,
+    transport: Transport,
+    outgoing: Outgoing,
+    body: Option<&Bytes>,
+) -> EncodedMessage {
+    let bytes = match transport {
+        Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
+        Transport::Http => frame::encode_http(&outgoing.message, body),
+    };
+    let needs_receipt = outgoing.offer.is_some() || !outgoing.marks.is_empty();
+    let written = needs_receipt.then(|| WriteReceipt {
+        agent: agent.clone(),
+        offer: outgoing.offer,
+        marks: outgoing.marks,
+    });
+    EncodedMessage {
+        bytes,
+        written,
+        not_processed: false,
+    }
+}
+
+fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
+    frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
+}
+
+/// Records that a message was completely handed to its transport.
+pub fn written(server: &AgentServer, written: WriteReceipt) {
+    let now_ms = server.clock.boot_ms();
+    let agent = &written.agent;
+    agent.with(|state| {
+        state.session.written(written.offer, &written.marks, now_ms);
+        if let Some(hash) = written.offer {
+            state.offered = Some(Box::new((hash, now_ms)));
+        }
+        server.schedule(agent.uid, state.session.poll_timeout());
+    });
+    let Some(hash) = written.offer else { return };
+    let update = AgentUpdate {
+        sent_hash: Some(ConfigHash(hash)),
+        ..AgentUpdate::default()
+    };
+    server
+        .batches
+        .report(agent.uid, update, &server.consensus, now_ms);
+}
+
+/// Builds a minimal acknowledgement.
+pub(super) fn acknowledgement(uid: InstanceUid) -> wire::ServerToAgent {
+    wire::ServerToAgent {
+        instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
+        capabilities: ANNOUNCED,
+        ..wire::ServerToAgent::default()
+    }
+}
+
+/// Encodes a message that has no offer.
+pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> EncodedMessage {
+    let bytes = match transport {
+        Transport::WebSocket => frame::encode_websocket(reply, None),
+        Transport::Http => frame::encode_http(reply, None),
+    };
+    EncodedMessage {
+        bytes,
+        written: None,
+        not_processed: false,
+    }
+}
+
+/// Builds the refusal for an agent above a limit. The delay has jitter, so that refused agents do
+/// not all retry at once.
+pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
+    let spread = Duration::from_millis(server.entropy.number() % 30_000);
+    let retry_after = u64::try_from((REFUSED_RETRY + spread).as_nanos()).unwrap_or(u64::MAX);
+    frame::refusal(
+        Bytes::copy_from_slice(uid.as_bytes()),
+        wire::ServerErrorResponseType::Unavailable,
+        text.to_owned(),
+        Some(retry_after),
+    )
+}

@@ -1,0 +1,324 @@
+//! The state machine that decides whether this node owns an agent.
+//!
+//! Events go in and actions come out. The machine has no lock, clock or I/O. [`super::transitions`] carries out the
+//! actions of an event under the agent's lock, so other tasks never see half of a transition.
+//!
+//! ```text
+//! Unowned ── ClaimWanted, if connected ──▶ Claiming ── Granted, if still connected ──▶ Owned
+//!    ▲                                        │                                          │
+//!    ├── ClaimFailed, ClaimOvertaken, ────────┘                                          │
+//!    │   Granted after a disconnect                                                      │
+//!    └── Disconnected, SessionEnded, OwnedElsewhere, EpochEnded ─────────────────────────┘
+//! ```
+
+use ampora_proto::identity::POLLS;
+use ampora_proto::session::ConnectionKey;
+use ampora_raft::ids::Fence;
+use ampora_raft::mutants::{self, Mutant};
+use ampora_raft::records::ReleaseReason;
+
+/// This node's ownership of one agent. An owned agent is always connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ownership {
+    phase: OwnershipPhase,
+    connection: Option<ConnectionKey>,
+    /// The socket that the agent used before another node took the session. It may still be active.
+    displaced: Option<ConnectionKey>,
+    /// Whether the session relies on a fleet record.
+    has_record: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OwnershipPhase {
+    Unowned,
+    Claiming,
+    Owned(Fence),
+}
+
+/// An input of [`Ownership`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnershipEvent {
+    /// The agent uses this connection from now on.
+    Connected(ConnectionKey),
+    /// The agent has left this connection, which may not be its current one.
+    Disconnected(ConnectionKey, ReleaseReason),
+    /// This node should own the agent if it is connected.
+    ClaimWanted,
+    /// The pending claim was granted in the current epoch.
+    Granted(Grant),
+    /// The pending claim was refused or given up.
+    ClaimFailed,
+    /// The pending claim was granted, but another node has taken the session since.
+    ClaimOvertaken(Takeover),
+    /// The log has ended the session with this fence, which may be an earlier one.
+    SessionEnded(Fence, SessionEnd),
+    /// Another node claimed the agent while this node was considered dead.
+    OwnedElsewhere(Takeover),
+    /// This node was declared dead, which ends all of its sessions.
+    EpochEnded,
+}
+
+/// A granted claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The fence of the new session.
+    pub fence: Fence,
+    /// Whether the claim created the agent's record.
+    pub created: bool,
+    /// Whether the claim included the agent's first report.
+    pub reported: bool,
+}
+
+/// How another node came to own the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// The agent has probably reconnected to that node.
+    Moved,
+    /// That node took back a session that this node had just taken, so the agent here is a duplicate.
+    Reclaimed,
+}
+
+/// The state of the fleet after it has ended a session of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// Another node owns the agent.
+    Taken(Takeover),
+    /// Another node took the session and no longer has it.
+    Vacant,
+    /// The agent's record was deleted.
+    Forgotten,
+}
+
+/// An output of [`Ownership`]. Actions must be carried out in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnershipAction {
+    /// Propose a claim, and answer with exactly one of `Granted`, `ClaimFailed` and `ClaimOvertaken`.
+    Claim,
+    /// Stop holding back the reports that arrived during the claim.
+    SettleClaim,
+    /// Record the start of the session, and start sending offers and instructions.
+    Begin(Fence),
+    /// Record that the agent has left.
+    RecordDisconnect(Fence, ReleaseReason),
+    /// Record that the log has ended the session.
+    RecordEnd(Fence, SessionEnd),
+    /// Propose the release of the session.
+    Release(Fence, ReleaseReason),
+    /// Tell the OpAMP session that its connection is closed.
+    Close(ConnectionKey),
+    /// Stop serving the socket, but keep it open: further traffic reveals a duplicate uid.
+    Displace,
+    /// Stop serving the connection. A socket gets a new uid, and polls are forwarded.
+    Detach(ConnectionKey),
+    /// Remove the agent from its socket, so that it reconnects as a new agent.
+    Evict,
+    /// Drop uncommitted reports, because another node may get newer ones.
+    DiscardReports,
+    /// Ask the agent for its full state.
+    RequestFullState,
+    /// End the queued instructions.
+    AbandonInstructions {
+        /// Whether the agent has moved to another node.
+        moved: bool,
+    },
+    /// Drop the reports that are held for history, and compare later ones with the fleet record.
+    ForgetHistory,
+    /// Compare held and later reports with the fleet record.
+    ResetBaseline,
+    /// Record the next report of each kind in history, even if the fleet record already has it.
+    RecordAllReports,
+}
+
+use {OwnershipAction as Action, OwnershipEvent as Event, OwnershipPhase as Phase};
+
+impl Ownership {
+    /// Creates the state of an agent that is neither connected nor owned.
+    pub fn new(has_record: bool) -> Self {
+        Self {
+            phase: Phase::Unowned,
+            connection: None,
+            displaced: None,
+            has_record,
+        }
+    }
+
+    /// Returns the fence of the session if this node owns the agent.
+    pub fn fence(&self) -> Option<Fence> {
+        match self.phase {
+            Phase::Owned(fence) => Some(fence),
+            Phase::Unowned | Phase::Claiming => None,
+        }
+    }
+
+    /// Whether this node owns the agent.
+    pub fn is_owned(&self) -> bool {
+        self.fence().is_some()
+    }
+
+    /// Whether a claim is pending.
+    pub fn is_claiming(&self) -> bool {
+        self.phase == Phase::Claiming
+    }
+
+    /// Whether the agent has an open socket or is polling.
+    pub fn is_connected(&self) -> bool {
+        self.connection.is_some()
+    }
+
+    /// Whether `connection` is the agent's current connection.
+    pub fn uses(&self, connection: ConnectionKey) -> bool {
+        self.connection == Some(connection)
+    }
+
+    /// Whether the agent is neither connected nor being claimed.
+    pub fn is_absent(&self) -> bool {
+        !self.is_connected() && self.phase == Phase::Unowned
+    }
+
+    /// Whether no connection or claim needs this state any more.
+    pub fn can_drop(&self) -> bool {
+        self.is_absent() && self.displaced.is_none()
+    }
+
+    /// Handles an event and returns the actions to carry out.
+    #[must_use]
+    pub fn handle(&mut self, event: Event) -> Vec<Action> {
+        let mut actions = Vec::new();
+        match event {
+            Event::Connected(connection) => {
+                self.displaced.take_if(|socket| *socket == connection);
+                self.connection = Some(connection);
+            }
+            Event::Disconnected(connection, reason) => {
+                self.disconnect(connection, reason, &mut actions)
+            }
+            Event::ClaimWanted => self.claim(&mut actions),
+            Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken(_)
+                if !self.is_claiming() => {}
+            Event::Granted(grant) => self.accept(grant, &mut actions),
+            Event::ClaimFailed => self.settle(&mut actions),
+            Event::ClaimOvertaken(takeover) => {
+                self.settle(&mut actions);
+                self.give_up(takeover, &mut actions);
+            }
+            Event::SessionEnded(fence, end) => self.end_session(fence, end, &mut actions),
+            // A pending claim finds the other owner by itself.
+            Event::OwnedElsewhere(_) if self.is_claiming() || !self.is_connected() => {}
+            Event::OwnedElsewhere(takeover) => self.give_up(takeover, &mut actions),
+            Event::EpochEnded => {
+                // A pending claim is proposed again in the next epoch.
+                if self.is_owned() && !mutants::is_active(Mutant::FenceSurvivesEpoch) {
+                    self.phase = Phase::Unowned;
+                }
+                if mutants::is_active(Mutant::AgentForgotten) {
+                    self.phase = Phase::Claiming;
+                }
+                actions.extend([
+                    Action::ForgetHistory,
+                    Action::AbandonInstructions { moved: false },
+                ]);
+            }
+        }
+        actions
+    }
+
+    fn claim(&mut self, actions: &mut Vec<Action>) {
+        if self.is_connected() && self.phase == Phase::Unowned {
+            self.phase = Phase::Claiming;
+            actions.push(Action::Claim);
+        }
+    }
+
+    fn settle(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Unowned;
+        if !mutants::is_active(Mutant::ClaimUnsettled) {
+            actions.push(Action::SettleClaim);
+        }
+    }
+
+    fn accept(&mut self, grant: Grant, actions: &mut Vec<Action>) {
+        if !self.is_connected() {
+            actions.push(Action::DiscardReports);
+        }
+        self.settle(actions);
+        if std::mem::replace(&mut self.has_record, true) && grant.created {
+            // The record on which the session relied was deleted.
+            actions.extend([Action::ResetBaseline, Action::RequestFullState]);
+        }
+        if grant.reported {
+            actions.push(Action::RecordAllReports);
+        }
+        if self.is_connected() {
+            self.phase = Phase::Owned(grant.fence);
+            actions.push(Action::Begin(grant.fence));
+        } else {
+            actions.push(Action::Release(grant.fence, ReleaseReason::Lost));
+        }
+    }
+
+    fn disconnect(
+        &mut self,
+        connection: ConnectionKey,
+        reason: ReleaseReason,
+        actions: &mut Vec<Action>,
+    ) {
+        self.displaced.take_if(|socket| *socket == connection);
+        if !self.uses(connection) {
+            return;
+        }
+        self.connection = None;
+        actions.push(Action::Close(connection));
+        if let Some(fence) = self.fence() {
+            self.phase = Phase::Unowned;
+            actions.extend([
+                Action::RecordDisconnect(fence, reason),
+                Action::Release(fence, reason),
+            ]);
+        } else {
+            actions.push(Action::DiscardReports);
+        }
+    }
+
+    fn end_session(&mut self, fence: Fence, end: SessionEnd, actions: &mut Vec<Action>) {
+        if !self.is_owned() {
+            actions.push(Action::ForgetHistory);
+        }
+        if self.fence() != Some(fence) {
+            return;
+        }
+        self.phase = Phase::Unowned;
+        actions.push(Action::RecordEnd(fence, end));
+        match end {
+            SessionEnd::Taken(takeover) => self.give_up(takeover, actions),
+            SessionEnd::Vacant => {
+                actions.push(Action::RequestFullState);
+                self.claim(actions);
+            }
+            SessionEnd::Forgotten => {
+                self.connection = None;
+                actions.push(Action::Evict);
+            }
+        }
+    }
+
+    /// Leaves the agent to another node.
+    fn give_up(&mut self, takeover: Takeover, actions: &mut Vec<Action>) {
+        self.phase = Phase::Unowned;
+        actions.extend([
+            Action::ForgetHistory,
+            Action::AbandonInstructions { moved: true },
+            Action::RequestFullState,
+        ]);
+        match self.connection.take() {
+            Some(socket) if socket != POLLS && takeover == Takeover::Moved => {
+                self.displaced = Some(socket);
+                actions.push(Action::Displace);
+            }
+            Some(connection) => actions.push(Action::Detach(connection)),
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

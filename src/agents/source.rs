@@ -1,0 +1,76 @@
+//! Describes where a message came from.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ampora_proto::identity::POLLS;
+use ampora_proto::session::ConnectionKey;
+use ampora_raft::records::Transport;
+
+use super::wake::SocketWakeup;
+use crate::telemetry::refusals::refused_with;
+
+/// The sender of a message.
+#[derive(Clone, Debug)]
+pub struct MessageSource {
+    /// The way on which the message reached this node.
+    pub channel: Channel,
+    /// The address of the client, if it is known.
+    pub client: Option<IpAddr>,
+    /// The ID of the enrollment token; `None` if tokens are not required.
+    pub token: Option<Arc<str>>,
+}
+
+/// The way on which a message reaches a node.
+#[derive(Clone, Debug)]
+pub enum Channel {
+    /// A WebSocket, with the handle that wakes its task.
+    Socket(ConnectionKey, Arc<SocketWakeup>),
+    /// A poll of this node.
+    Polling {
+        /// Whether the poll was forwarded to the owner, which did not answer.
+        is_owner_silent: bool,
+    },
+    /// A poll that another node has forwarded.
+    OtherNode,
+}
+
+impl MessageSource {
+    /// Returns the socket's key, or the key shared by all polls.
+    pub fn connection(&self) -> ConnectionKey {
+        match self.channel {
+            Channel::Socket(connection, _) => connection,
+            Channel::Polling { .. } | Channel::OtherNode => POLLS,
+        }
+    }
+
+    /// Returns the handle that wakes the socket's task; `None` for polls.
+    pub fn socket(&self) -> Option<&Arc<SocketWakeup>> {
+        match &self.channel {
+            Channel::Socket(_, wake) => Some(wake),
+            Channel::Polling { .. } | Channel::OtherNode => None,
+        }
+    }
+
+    /// Returns the transport that the agent uses.
+    pub fn transport(&self) -> Transport {
+        self.socket()
+            .map_or(Transport::Http, |_| Transport::WebSocket)
+    }
+
+    /// Whether the session may be taken from another live node.
+    pub fn takes_over(&self) -> bool {
+        match self.channel {
+            Channel::Socket(..) => true,
+            Channel::Polling { is_owner_silent } => is_owner_silent,
+            Channel::OtherNode => false,
+        }
+    }
+
+    /// Logs the refusal of an agent, with rate limiting.
+    pub fn refused(&self, reason: &'static str, detail: &str) {
+        if let Some(client) = self.client {
+            refused_with(client, reason, detail);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Passes events to an agent's [`super::ownership`] and carries out the resulting actions.
+//!
+//! The caller holds the agent's lock. Actions only change that agent and add to queues, so they never wait.
+
+use ampora_proto::identity::Sender;
+use ampora_proto::session::ConnectionKey;
+use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_raft::records::ReleaseReason;
+
+use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use super::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
+use super::server::AgentServer;
+use super::{delivery, desired, identity, recorder};
+use crate::history::event::DisconnectReason;
+
+/// The interval between checks whether a release has been committed.
+const RELEASE_CHECK_MS: u64 = 500;
+
+/// Handles an event. Returns `true` if the caller must start a claim, which only `ClaimWanted` and `SessionEnded`
+/// can require.
+pub(super) fn apply(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    event: OwnershipEvent,
+) -> bool {
+    let actions = state.ownership.handle(event);
+    if !state.ownership.is_owned() {
+        state.session.set_owned(false);
+    }
+    for action in &actions {
+        perform(server, uid, state, *action);
+    }
+    if !state.ownership.is_connected() {
+        state.socket = None;
+        state.latest = None;
+    }
+    actions.contains(&Action::Claim)
+}
+
+fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, action: Action) {
+    match action {
+        // A claim waits for the log, so it runs after the lock is released.
+        Action::Claim => {}
+        Action::SettleClaim => server.batches.claim_settled(uid),
+        Action::Begin(fence) => begin(server, uid, state, fence),
+        Action::RecordDisconnect(fence, reason) => {
+            let reason = DisconnectReason::released(reason, server.proposer.node);
+            recorder::record_disconnected(server, uid, state, fence, reason);
+        }
+        Action::RecordEnd(fence, end) => {
+            let reason = match end {
+                SessionEnd::Taken(_) | SessionEnd::Vacant => DisconnectReason::Moved,
+                SessionEnd::Forgotten => DisconnectReason::Forgotten,
+            };
+            recorder::record_disconnected(server, uid, state, fence, reason);
+        }
+        Action::Release(fence, reason) => {
+            let last_sequence = state.session.resumable_sequence();
+            server.batches.release(uid, fence, reason, last_sequence);
+        }
+        Action::Close(connection) => {
+            state.session.connection_lost(connection);
+            server.schedule(uid, state.session.poll_timeout());
+        }
+        Action::Displace => {
+            let now_ms = server.clock.boot_ms();
+            state.holder.message(Sender::on(OTHER_NODE), now_ms);
+            state.ping();
+        }
+        Action::Detach(connection) => {
+            state.holder.connection_gone(connection);
+            if connection != POLLS {
+                identity::issue(server, uid, state, connection, None);
+            }
+            state.ping();
+        }
+        Action::Evict => {
+            if let Some(socket) = &state.socket {
+                socket.detach(uid);
+            }
+        }
+        Action::DiscardReports => {
+            state.last_reported.forget();
+            if server.batches.discard_pending(uid) {
+                state.session.request_full_state();
+            }
+        }
+        Action::RequestFullState => state.session.request_full_state(),
+        Action::AbandonInstructions { moved } => {
+            let events = state.session.abandon_instructions(moved);
+            delivery::finish(server, uid, state, events);
+        }
+        Action::ForgetHistory => state.last_reported.forget(),
+        Action::ResetBaseline => state.last_reported.reset_baseline(),
+        Action::RecordAllReports => state.last_reported.treat_all_as_changed(),
+    }
+}
+
+fn begin(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, fence: Fence) {
+    let view = server.consensus.view();
+    let record = view.fleet.agent_record(uid).map(|record| &**record);
+    recorder::record_connected(server, uid, state, fence, record);
+    state.session.set_owned(true);
+    if let Some(record) = record {
+        desired::choose(&view.fleet, record, state);
+    }
+    server.schedule(uid, state.session.poll_timeout());
+    if let Some(socket) = &state.socket {
+        socket.push(uid);
+    }
+    server.changes.agent_arrived(uid);
+}
+
+/// Handles a disconnect. Releases the session unless the agent already uses another connection.
+pub fn leave(
+    server: &AgentServer,
+    agent: &Agent,
+    connection: ConnectionKey,
+    reason: ReleaseReason,
+) {
+    agent.with(|state| {
+        state.holder.connection_gone(connection);
+        let event = OwnershipEvent::Disconnected(connection, reason);
+        apply(server, agent.uid, state, event);
+    });
+    drop_if_idle(server, agent.uid);
+}
+
+/// Removes an idle agent from the registry once its release is committed. An agent that reconnects earlier keeps its
+/// session state. The caller must not hold the agent's lock.
+pub(super) fn drop_if_idle(server: &AgentServer, uid: InstanceUid) {
+    server.registry.remove_if(uid, |state| {
+        if !(state.ownership.can_drop() && state.session.can_drop()) {
+            return false;
+        }
+        let awaits_release = server.recorded_fence(uid).is_some();
+        if awaits_release {
+            server.schedule(uid, Some(server.clock.boot_ms() + RELEASE_CHECK_MS));
+        }
+        !awaits_release
+    });
+}
