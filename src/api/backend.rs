@@ -8,10 +8,8 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub use ampora_raft::consensus::{Progress, RaftStatus};
-use ampora_raft::fleet::Fleet;
+pub use ampora_raft::consensus::{Committed, MemberStep, Progress, RaftStatus, View};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
-use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole, Transport};
 use ampora_raft::rows::{Row, RowKey};
@@ -194,15 +192,6 @@ pub trait Backend: Send + Sync + 'static {
 /// The resource usage of each member, or the reason why it is unknown.
 pub type ClusterUsage = BTreeMap<NodeId, Result<Vec<Reading>, String>>;
 
-/// A change of voters or leadership.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberStep {
-    /// Replaces the set of voters. Former voters become learners.
-    Vote(BTreeSet<NodeId>),
-    /// Transfers leadership to the given node, or to the most up-to-date one.
-    Lead(Option<NodeId>),
-}
-
 /// An error from an operation that involves other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
@@ -226,25 +215,9 @@ pub enum ClusterError {
     Failed(String),
 }
 
-/// The fleet at an index of the log.
-#[derive(Clone, Debug)]
-pub struct View {
-    /// The replicated state.
-    pub fleet: Fleet,
-    /// The index of the last applied entry.
-    pub applied_index: u64,
-}
-
-/// A proposal that became an entry.
-#[derive(Clone, Debug)]
-pub struct Committed {
-    /// The index of the entry.
-    pub index: u64,
-    /// The result of `apply`.
-    pub outcome: Outcome,
-}
-
 /// An error that left a proposal without an outcome.
+///
+/// Unlike the error of consensus, whose encoding is fixed, it explains why there is no leader.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader and cannot reach one. Nothing changed.

@@ -194,11 +194,7 @@ impl NodeBackend {
 
     async fn apply_member_step(&self, step: MemberStep) -> Result<(), ProposeError> {
         let before = self.consensus().status().leader;
-        let step = match step {
-            MemberStep::Vote(voters) => consensus::MemberStep::Vote(voters),
-            MemberStep::Lead(to) => consensus::MemberStep::Lead(to),
-        };
-        let is_transfer = matches!(step, consensus::MemberStep::Lead(_));
+        let is_transfer = matches!(step, MemberStep::Lead(_));
         let stepped = self.consensus().step(step).await;
         stepped.map_err(|error| self.refusal(error))?;
         // Wait, so that later requests to this node see the new leader.
@@ -259,11 +255,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
 
 impl Backend for NodeBackend {
     fn view(&self) -> View {
-        let view = self.consensus().view();
-        View {
-            fleet: view.fleet.clone(),
-            applied_index: view.applied_index,
-        }
+        View::clone(&self.consensus().view())
     }
 
     fn propose(
@@ -273,12 +265,7 @@ impl Backend for NodeBackend {
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
             let committed = self.consensus().propose(origin, proposal).await;
-            committed
-                .map(|committed| Committed {
-                    index: committed.index,
-                    outcome: committed.outcome,
-                })
-                .map_err(|error| self.refusal(error))
+            committed.map_err(|error| self.refusal(error))
         }
         .boxed()
     }

@@ -102,7 +102,7 @@ pub enum StartError {
 }
 
 /// The state of the fleet at a log index.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct View {
     /// The replicated state.
     pub fleet: Fleet,

@@ -3,37 +3,16 @@
 //! A node checks whether its lease is still being renewed, and whether its log has all entries that it confirmed. If
 //! entries are missing, it leaves the voters and rejoins with an empty log.
 
-use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
-
 use super::handle::Consensus;
-use super::members::MemberStep;
-use super::propose::{ProposeError, unexpected_response};
+use super::propose::unexpected_response;
 use super::status::RaftStatus;
-use super::wire::{RaftRequest, RaftResponse, Request, Response};
+use super::wire::{
+    MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response,
+};
 use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
-
-/// One member's view of another member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberState {
-    /// Whether the responding member leads or follows a leader with a quorum.
-    pub has_leader: bool,
-    /// The highest log index that the requesting node has confirmed; 0 if unknown.
-    pub confirmed_index: u64,
-    /// Whether the requesting node is considered live.
-    pub is_live: bool,
-    /// Fleet time at which the requesting node's lease ends. The value increases while another process renews the
-    /// lease.
-    pub lease_ends_ms: u64,
-    /// The wall clock of the responding node.
-    pub wall_ms: u64,
-    /// The address of the requesting node, as known to the fleet.
-    pub address: Option<Arc<str>>,
-}
 
 impl RaftRequest {
     /// Requests what is known about the sender. See [`RaftResponse::into_member_state`].
@@ -161,6 +140,8 @@ fn can_commit_without(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::proposal::{Entry, Origin, RegisterNode};
 

@@ -11,35 +11,16 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, ChangeMembers, Precondition};
-use serde::{Deserialize, Serialize};
 
 use super::handle::Consensus;
-use super::propose::{PROPOSE_DEADLINE, ProposeError, unexpected_response};
+use super::propose::{PROPOSE_DEADLINE, unexpected_response};
 use super::status::RaftStatus;
 use super::type_config::TypeConfig;
-use super::wire::{RaftRequest, Request, Response};
+use super::wire::{MemberStep, ProposeError, RaftRequest, Request, Response};
 use crate::ids::NodeId;
 
 /// The time limit for a transfer of leadership.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(5);
-
-/// One change of membership. Variants are only appended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberStep {
-    /// Adds a node as a learner. The leader sends it the log, however far behind it is.
-    AddLearner {
-        /// The node.
-        node: NodeId,
-        /// The address for other nodes, for display.
-        address: String,
-    },
-    /// Sets the voters. They must already be members; other voters become learners.
-    Vote(BTreeSet<NodeId>),
-    /// Removes a voter or learner.
-    Remove(NodeId),
-    /// Transfers leadership to the given node, or to the voter with the most complete log.
-    Lead(Option<NodeId>),
-}
 
 /// The leadership and membership on which a decision is based. The change is rejected if either has changed since.
 #[derive(Clone, Debug)]

@@ -33,12 +33,13 @@ pub use clocks::ClockComparison;
 pub use handle::{BootstrapMode, Consensus, ConsensusConfig, StartError, View, last_index};
 pub use log_limits::LogLimits;
 pub use machine::StateMachine;
-pub use member_state::MemberState;
-pub use members::{MemberStep, MembershipBasis};
+pub use members::MembershipBasis;
 pub use ports::{
     AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings,
 };
-pub use propose::{Committed, ProposeError};
 pub use snapshot::SnapshotData;
-pub use status::{CONTACT_MAX_MS, Progress, RaftStatus};
-pub use wire::{MESSAGE_BYTES_MAX, RaftRequest, RaftResponse};
+pub use status::{CONTACT_MAX_MS, RaftStatus};
+pub use wire::{
+    Committed, MESSAGE_BYTES_MAX, MemberState, MemberStep, Progress, ProposeError, RaftRequest,
+    RaftResponse,
+};

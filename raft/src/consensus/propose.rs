@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
-use serde::{Deserialize, Serialize};
 
 use super::handle::Consensus;
-use super::wire::{RaftRequest, Request, Response};
+use super::wire::{Committed, ProposeError, RaftRequest, Request, Response};
 use crate::fleet::limits::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES};
 use crate::fleet::sizes::entry_bytes;
 use crate::ids::NodeId;
@@ -34,38 +33,6 @@ const ELECTION_DEADLINE_MS: u64 = 4_000;
 /// The first delay between attempts. It doubles up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_LAST: Duration = Duration::from_millis(200);
-
-/// A committed entry that this node has applied.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Committed {
-    /// The log index.
-    pub index: u64,
-    /// The outcome of the entry.
-    pub outcome: Outcome,
-}
-
-/// Why a proposal has no outcome. Nodes exchange these errors, so variants are only appended.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum ProposeError {
-    /// This node is not the leader. The proposal had no effect.
-    #[error("this node is not the leader")]
-    NotLeader {
-        /// The leader, if known.
-        hint: Option<NodeId>,
-    },
-    /// Writes are currently not possible. The proposal had no effect.
-    #[error("{0}")]
-    Unavailable(String),
-    /// Too many writes are queued. The proposal had no effect.
-    #[error("too many writes are queued")]
-    Overloaded,
-    /// The proposal may have taken effect, or may still do so.
-    #[error("the outcome is not known")]
-    OutcomeUnknown,
-    /// The log has stopped. The proposal had no effect.
-    #[error("the log has stopped")]
-    Stopped,
-}
 
 impl Consensus {
     /// Proposes a change, through the leader if necessary. Returns when this node has applied the entry.

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::Consensus;
-use super::propose::{ProposeError, unexpected_response};
-use super::wire::{RaftRequest, Request, Response};
+use super::propose::unexpected_response;
+use super::wire::{ProposeError, RaftRequest, Request, Response};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::Outcome;
 use crate::proposal::{Origin, Proposal};

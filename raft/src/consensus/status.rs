@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, RaftMetrics};
-use serde::{Deserialize, Serialize};
 
 use super::handle::Consensus;
 use super::type_config::TypeConfig;
-use super::wire::{RaftRequest, RaftResponse, Request, Response};
+use super::wire::{Progress, RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::MEMBERS_LEVEL;
 use crate::ids::NodeId;
 
@@ -45,15 +44,6 @@ pub struct RaftStatus {
     pub leader_contact_ms: Option<u64>,
     /// The last index that each member has confirmed. Known only to the leader.
     pub matched: Vec<(NodeId, u64)>,
-}
-
-/// The progress of all members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
-    /// The index of the last entry known to be committed.
-    pub committed_index: u64,
-    /// The last index of each member: confirmed for followers, applied for the leader.
-    pub reached: Vec<(NodeId, u64)>,
 }
 
 impl Consensus {

@@ -3,6 +3,7 @@
 //! Their content is opaque outside this module. Implementations of [`super::PeerNetwork`] serialize them as they are.
 //! Variants are only appended.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use openraft::alias::{SnapshotMetaOf, VoteOf};
@@ -12,12 +13,9 @@ use openraft::raft::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::member_state::MemberState;
-use super::members::MemberStep;
-use super::propose::{Committed, ProposeError};
-use super::status::Progress;
 use super::type_config::TypeConfig;
-use crate::ids::Epoch;
+use crate::ids::{Epoch, NodeId};
+use crate::outcome::Outcome;
 use crate::proposal::{Origin, Proposal};
 use crate::records::AgentRecord;
 use crate::rows::{Row, RowKey};
@@ -121,6 +119,83 @@ pub(super) struct SnapshotPart {
     pub(super) number: u32,
     pub(super) rows: Vec<(RowKey, Row)>,
     pub(super) is_last: bool,
+}
+
+/// A committed entry that this node has applied.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Committed {
+    /// The log index.
+    pub index: u64,
+    /// The outcome of the entry.
+    pub outcome: Outcome,
+}
+
+/// Why a proposal has no outcome. Nodes exchange these errors, so variants are only appended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum ProposeError {
+    /// This node is not the leader. The proposal had no effect.
+    #[error("this node is not the leader")]
+    NotLeader {
+        /// The leader, if known.
+        hint: Option<NodeId>,
+    },
+    /// Writes are currently not possible. The proposal had no effect.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Too many writes are queued. The proposal had no effect.
+    #[error("too many writes are queued")]
+    Overloaded,
+    /// The proposal may have taken effect, or may still do so.
+    #[error("the outcome is not known")]
+    OutcomeUnknown,
+    /// The log has stopped. The proposal had no effect.
+    #[error("the log has stopped")]
+    Stopped,
+}
+
+/// One change of membership. Variants are only appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberStep {
+    /// Adds a node as a learner. The leader sends it the log, however far behind it is.
+    AddLearner {
+        /// The node.
+        node: NodeId,
+        /// The address for other nodes, for display.
+        address: String,
+    },
+    /// Sets the voters. They must already be members; other voters become learners.
+    Vote(BTreeSet<NodeId>),
+    /// Removes a voter or learner.
+    Remove(NodeId),
+    /// Transfers leadership to the given node, or to the voter with the most complete log.
+    Lead(Option<NodeId>),
+}
+
+/// The progress of all members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The index of the last entry known to be committed.
+    pub committed_index: u64,
+    /// The last index of each member: confirmed for followers, applied for the leader.
+    pub reached: Vec<(NodeId, u64)>,
+}
+
+/// One member's view of another member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberState {
+    /// Whether the responding member leads or follows a leader with a quorum.
+    pub has_leader: bool,
+    /// The highest log index that the requesting node has confirmed; 0 if unknown.
+    pub confirmed_index: u64,
+    /// Whether the requesting node is considered live.
+    pub is_live: bool,
+    /// Fleet time at which the requesting node's lease ends. The value increases while another process renews the
+    /// lease.
+    pub lease_ends_ms: u64,
+    /// The wall clock of the responding node.
+    pub wall_ms: u64,
+    /// The address of the requesting node, as known to the fleet.
+    pub address: Option<Arc<str>>,
 }
 
 /// An upper bound for the size of a row within a part.
