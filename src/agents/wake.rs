@@ -106,6 +106,10 @@ impl SocketWakeup {
         let wakeup = wakeup.or_else(|| ping.then_some(Wakeup::Ping));
         let wakeup = wakeup.or_else(|| state.agents.pop_first().map(Wakeup::Agent));
         let more = state.ping || !state.detached.is_empty() || !state.agents.is_empty();
+        if !more {
+            // An emptied set keeps its last node.
+            state.agents = BTreeSet::new();
+        }
         self.pending.store(more, Ordering::Release);
         wakeup
     }

@@ -60,7 +60,8 @@ impl<S> FrameReader<S> {
             stream,
             budget,
             frame: FRAME_START,
-            ahead,
+            // Even an empty slice would keep the buffer of the HTTP server alive.
+            ahead: Bytes::copy_from_slice(&ahead),
             message_bytes: 0,
             unfinished: false,
             reservation: None,
@@ -70,6 +71,7 @@ impl<S> FrameReader<S> {
     /// Releases the budget of a message that has been handled.
     pub(super) fn message_done(&mut self) {
         self.reservation = None;
+        self.message_bytes = 0;
     }
 
     /// Whether a complete final frame is buffered, so that the next read will not block.
@@ -363,6 +365,7 @@ mod tests {
         drop(other);
         assert_eq!(step(&mut reader, 256).await, 256);
         reader.message_done();
+        step(&mut reader, 256).await;
         assert!(!reader.waits_for_budget());
     }
 }

@@ -1,8 +1,9 @@
 //! Serves one WebSocket: handles messages in order, writes replies and pushes, pings, and closes.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use ampora_raft::time::Clock;
@@ -12,7 +13,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::task::coop::unconstrained;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Interval, MissedTickBehavior};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
@@ -32,13 +33,11 @@ use crate::telemetry::frames::{RejectReason, rejected};
 use crate::telemetry::names;
 
 /// The size of the library's read buffer. It is small because [`FrameReader`] does the buffering.
+/// Buffers that grew for a larger message are replaced.
 const READ_BUFFER_BYTES: usize = 256;
 
 /// Larger messages are fragmented to this size, which bounds the write buffer.
 const FRAME_BYTES: usize = 4096;
-
-/// After a message of this size the buffers that grew for it are thrown away.
-const REWRAP_BYTES: usize = 16 * 1024;
 
 /// The socket is closed after this many ping intervals without a frame, or inside one message.
 const QUIET_INTERVALS_MAX: u8 = 2;
@@ -53,25 +52,30 @@ pub(super) fn open<A: AgentHandler>(
     let upgrading = hyper::upgrade::on(&mut request);
     let client = connection.client(request.headers());
     let connection = connection.clone();
-    let tasks = connection.shared.tasks.clone();
-    tasks.spawn(async move {
-        let Ok(upgraded) = upgrading.await else {
-            return;
-        };
+    let shared = connection.shared.clone();
+    // Rare paths are boxed, because every idle agent pays for the size of the task.
+    let opening = Box::pin(async move {
+        let upgraded = upgrading.await.ok()?;
         let Ok(parts) = upgraded.downcast::<TokioIo<UpgradableStream>>() else {
             tracing::error!("an upgraded connection has an unexpected stream type");
-            return;
+            return None;
         };
         let peer = route::peer(&connection, client, token);
         tracing::debug!(connection = peer.connection, client.address = %client, "a socket opened");
-        let shared = connection.shared.clone();
-        // Free the HTTP state, since a socket lives for hours.
-        drop(connection);
+        let shared = &connection.shared;
         let agents = shared.agents.connect(peer);
         let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, shared.budget.clone());
-        let mut socket = Socket::new(reader, agents, &shared).await;
-        // Rare paths are boxed, because every idle agent pays for the size of this future.
-        while socket.serve(&shared).await == AfterServe::Rewrap {
+        Some(Box::new(Socket::new(reader, agents, shared).await))
+    });
+    shared.tasks.clone().spawn(async move {
+        let Some(mut socket) = opening.await else {
+            return;
+        };
+        let mut draining = pin!(async {
+            shared.tasks.stopping().cancelled().await;
+            tokio::time::sleep(shared.drain_delay()).await;
+        });
+        while socket.serve(draining.as_mut()).await == AfterServe::Rewrap {
             socket = Box::pin(socket.rewrapped()).await;
         }
         Box::pin(socket.finish()).await;
@@ -86,6 +90,7 @@ struct Socket<C, S> {
     message_bytes_max: usize,
     write_timeout: Duration,
     limiter: MalformedLimiter,
+    ping: Interval,
     /// Ping intervals since the last frame.
     quiet: u8,
     /// Ping intervals inside one message.
@@ -118,7 +123,11 @@ where
         shared: &OpampListener<A>,
     ) -> Self {
         let message_bytes_max = shared.limits.message_bytes_max;
+        let mut ping = tokio::time::interval(shared.limits.ping_interval);
+        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ping.reset();
         Self {
+            ping,
             stream: wrapped(reader, message_bytes_max).await,
             agents,
             message_bytes_max,
@@ -133,21 +142,15 @@ where
     }
 
     /// Serves until the connection closes, or until grown buffers are empty and can be replaced.
-    async fn serve<A: AgentHandler>(&mut self, shared: &OpampListener<A>) -> AfterServe {
-        let stopping = shared.tasks.stopping();
-        let mut draining = pin!(async {
-            stopping.cancelled().await;
-            tokio::time::sleep(shared.drain_delay()).await;
-        });
-        let mut ping = tokio::time::interval(shared.limits.ping_interval);
-        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ping.reset();
+    async fn serve(&mut self, mut draining: Pin<&mut impl Future<Output = ()>>) -> AfterServe {
         let reason = loop {
-            if let Err(reason) = self.push_and_flush().await {
-                break reason;
-            }
-            if self.grown {
-                return AfterServe::Rewrap;
+            match self.push_and_flush().await {
+                // The library holds the beginning of an incomplete message.
+                Ok(true) if self.grown && !self.stream.get_ref().is_inside_message() => {
+                    return AfterServe::Rewrap;
+                }
+                Ok(_) => {}
+                Err(reason) => break reason,
             }
             // Incoming messages are polled first, as they are the hot path. This starves nothing:
             // pushes were handled above, and the runtime makes a busy socket yield.
@@ -156,7 +159,7 @@ where
                 incoming = self.stream.next() => self.incoming(incoming).await,
                 () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
                 // Timers must fire even if a busy client exhausts the task's cooperative budget.
-                _ = unconstrained(ping.tick()) => self.tick().await,
+                _ = unconstrained(self.ping.tick()) => self.tick().await,
                 () = unconstrained(&mut draining) => {
                     self.close(CloseCode::Away, "this node is stopping").await;
                     Err(CloseReason::Draining)
@@ -171,27 +174,27 @@ where
     }
 
     /// Notifies the handler immediately, then shuts the connection down gracefully.
-    async fn finish(self) {
+    async fn finish(self: Box<Self>) {
         self.agents.closed(self.how).await;
         let mut reader = self.stream.into_inner();
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
 
-    /// Writes a pending push, and flushes unless another message is already buffered.
-    async fn push_and_flush(&mut self) -> Result<(), CloseReason> {
+    /// Writes a pending push, and flushes unless another message is already buffered. Returns whether it flushed.
+    async fn push_and_flush(&mut self) -> Result<bool, CloseReason> {
         // A wakeup may be spurious.
         if self.agents.has_push()
             && let Some(push) = self.agents.next_push().await
         {
             self.push(push).await?;
         }
-        let ahead = self.stream.get_ref().has_frame_ahead();
-        if self.unflushed && (!ahead || self.grown) {
+        let must_flush = self.unflushed && !self.stream.get_ref().has_frame_ahead();
+        if must_flush {
             with_timeout(self.write_timeout, self.stream.flush()).await?;
             self.unflushed = false;
             self.agents.written();
         }
-        Ok(())
+        Ok(must_flush)
     }
 
     async fn incoming(
@@ -218,14 +221,14 @@ where
             }
             // The library never returns raw frames.
             Some(Ok(Message::Frame(_))) => Ok(()),
-            Some(Err(error)) => Err(self.handle_read_error(&error).await),
+            Some(Err(error)) => Err(Box::pin(self.handle_read_error(&error)).await),
             None => Err(CloseReason::Lost),
         }
     }
 
     async fn message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
         self.unfinished = 0;
-        self.grown = payload.len() > REWRAP_BYTES;
+        self.grown |= payload.len() > READ_BUFFER_BYTES;
         let response = self.agents.message(payload).await;
         self.stream.get_mut().message_done();
         if response.malformed {
@@ -285,13 +288,17 @@ where
             );
             return Ok(());
         }
-        self.grown |= bytes.len() > REWRAP_BYTES;
-        let total_timeout = self.write_timeout
-            + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
-        let feeding = feed(&mut self.stream, bytes, self.write_timeout);
-        match tokio::time::timeout(total_timeout, feeding).await {
-            Ok(fed) => fed?,
-            Err(_) => return Err(slow_reader()),
+        self.grown |= bytes.len() > READ_BUFFER_BYTES;
+        if bytes.len() <= FRAME_BYTES {
+            with_timeout(self.write_timeout, self.stream.feed(Message::Binary(bytes))).await?;
+        } else {
+            let total_timeout = self.write_timeout
+                + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
+            let feeding = Box::pin(tokio::time::timeout(
+                total_timeout,
+                feed(&mut self.stream, bytes, self.write_timeout),
+            ));
+            feeding.await.map_err(|_| slow_reader())??;
         }
         self.unflushed = true;
         Ok(())
@@ -355,7 +362,7 @@ where
 
     /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::push_and_flush`] has
     /// flushed, and the reader keeps what it read ahead.
-    async fn rewrapped(mut self) -> Self {
+    async fn rewrapped(mut self: Box<Self>) -> Box<Self> {
         let limit = self.message_bytes_max;
         self.stream = wrapped(self.stream.into_inner(), limit).await;
         self.grown = false;
@@ -381,9 +388,6 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     bytes: Bytes,
     stall: Duration,
 ) -> Result<(), CloseReason> {
-    if bytes.len() <= FRAME_BYTES {
-        return with_timeout(stall, stream.feed(Message::Binary(bytes))).await;
-    }
     let last = bytes.len().div_ceil(FRAME_BYTES) - 1;
     for (index, part) in bytes.chunks(FRAME_BYTES).enumerate() {
         let data = if index == 0 {
@@ -397,12 +401,16 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// Runs a write with a timeout.
+/// Runs a write with a timeout. The timer starts only if the write has to wait, which is rare.
 async fn with_timeout(
     limit: Duration,
-    write: impl Future<Output = Result<(), Error>>,
+    mut write: impl Future<Output = Result<(), Error>> + Unpin,
 ) -> Result<(), CloseReason> {
-    match tokio::time::timeout(limit, write).await {
+    let written = match poll_fn(|cx| Poll::Ready(Pin::new(&mut write).poll(cx))).await {
+        Poll::Ready(written) => Ok(written),
+        Poll::Pending => Box::pin(tokio::time::timeout(limit, write)).await,
+    };
+    match written {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(CloseReason::Lost),
         Err(_) => Err(slow_reader()),

@@ -7,7 +7,7 @@ use crate::deadline::{until, until_true};
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
-use crate::ws::{BINARY, End, Ws};
+use crate::ws::{self, BINARY, CONTINUATION, End, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
     row!(
@@ -62,6 +62,17 @@ fn c_022_full_duplex() {
     // the agent sends nothing, so the server pushes this message
     let push = agent.next();
     assert_eq!(push.remote_config.expect("an offer").config_hash, hash);
+
+    // a large push must not disturb a message that is half received
+    let mut agent = Agent::introduced(&server, Via::WebSocket);
+    let message = ws::framed(&agent.message().encode_to_vec());
+    let (head, tail) = message.split_at(8);
+    assert!(agent.ws().try_send(BINARY, head));
+    server.assign_yaml(&agent.label, &format!("a: {}\n", "b".repeat(20_000)));
+    agent.next_that("the offer", |push| push.remote_config.is_some());
+    agent.ws().send(CONTINUATION, tail);
+    let reply = agent.next_that("the reply", |reply| reply.remote_config.is_none());
+    assert_eq!(reply.error_response, None);
 }
 
 fn c_023_messages_in_flight() {
