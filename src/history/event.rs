@@ -2,7 +2,7 @@
 //!
 //! The JSON uses the field names of `GET /agents/{uid}`. It is redacted and limited in size.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_proto::capabilities;
@@ -131,12 +131,19 @@ impl AgentEvent {
 }
 
 /// Converts a pending event into its stored form and its document, if any.
-pub fn to_stored(pending: &PendingEvent) -> (Event, Option<Document>) {
+///
+/// A document in `known` is not redacted again: after a rollout, many agents report the same one.
+pub fn to_stored(pending: &PendingEvent, known: &BTreeSet<BodyHash>) -> (Event, Option<Document>) {
     let mut fields = fields(pending);
-    let mut document = None;
+    let (mut document, mut reference) = (None, None);
     if let AgentEvent::EffectiveConfig { hash, body } = &pending.event {
-        document = self::document(*hash, body);
-        if document.is_none() {
+        let is_known = known.contains(hash);
+        if !is_known {
+            document = self::document(*hash, body);
+        }
+        if is_known || document.is_some() {
+            reference = Some(*hash);
+        } else {
             fields.insert("document".to_owned(), "too_large".into());
         }
     }
@@ -146,7 +153,7 @@ pub fn to_stored(pending: &PendingEvent) -> (Event, Option<Document>) {
         fence: pending.fence,
         kind: pending.event.kind(),
         body: bounded(fields).into(),
-        document: document.as_ref().map(|document| document.hash),
+        document: reference,
     };
     (event, document)
 }

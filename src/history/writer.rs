@@ -250,7 +250,7 @@ struct EventGroup {
 
 impl EventGroup {
     fn add(&mut self, pending: &PendingEvent) {
-        let (event, document) = event::to_stored(pending);
+        let (event, document) = event::to_stored(pending, &self.named);
         self.bytes += event.body.len();
         self.events.push(event);
         if let Some(document) = document

@@ -15,7 +15,9 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
         fence: Fence(3),
         event,
     };
-    let (event, document) = to_stored(&pending);
+    let (event, document) = to_stored(&pending, &BTreeSet::new());
+    let (again, repeated) = to_stored(&pending, &event.document.into_iter().collect());
+    assert_eq!((&again, repeated), (&event, None));
     assert!(
         event.body.len() <= EVENT_BYTES_MAX,
         "{} bytes",
