@@ -1,5 +1,5 @@
 //! Measures the time from assigning a configuration to many connected agents at once until the last one has received
-//! it.
+//! it. Also reports the time until all agents are known, and the memory without and with them.
 
 use std::time::Duration;
 
@@ -15,9 +15,12 @@ use super::process::Server;
 /// Options of the measurement.
 #[derive(Debug, Args)]
 pub(crate) struct Assign {
-    /// Number of agents, each with a connection of its own
+    /// Number of agents
     #[arg(long, default_value_t = 18_000)]
     agents: usize,
+    /// Agents that share one connection
+    #[arg(long, default_value_t = 1)]
+    per_socket: usize,
     /// New connections per second
     #[arg(long, default_value_t = 1_800)]
     rate: u32,
@@ -29,13 +32,17 @@ pub(crate) struct Assign {
 /// Time limit until all agents have the configuration.
 const DEADLINE: Duration = Duration::from_secs(120);
 
+const GRANTED: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
+const DROPPED: &str = r#"ampora_history_dropped_total{reason="queue_full"}"#;
+
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
+        let (empty_bytes, started_us) = (server.memory()?, SystemClock.micros());
         let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
-            per_socket: 1,
+            per_socket: self.per_socket,
             profile: Profile::Idle,
             connects_per_second: self.rate,
             heartbeat: Duration::from_secs(30),
@@ -48,7 +55,9 @@ impl Assign {
         .await?;
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
+        let known = self.known(&server, started_us).await?;
         tokio::time::sleep(Duration::from_secs(15)).await;
+        let (idle_bytes, start_cpu) = (server.memory()?, server.cpu_seconds()?);
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
         let path = "/configurations/load/versions";
@@ -71,6 +80,8 @@ impl Assign {
         let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
         let settled = self.settled(&server, began_us).await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
+        let peak_bytes = server.peak_memory()?;
+        let dropped = server.metric(DROPPED).await?;
         let summary = fleet.stop().await;
         ensure!(
             summary.offers_applied == all,
@@ -78,6 +89,12 @@ impl Assign {
         );
         Ok(json!({
             "agents": self.agents,
+            "empty_bytes": empty_bytes,
+            "all_known_ms": known.as_millis(),
+            "start_processor_seconds": start_cpu,
+            "idle_bytes": idle_bytes,
+            "peak_bytes": peak_bytes,
+            "history_events_dropped": dropped,
             "configuration_bytes": self.bytes,
             "assignment_answered_ms": answered.as_millis(),
             "last_offer_ms": offered_us / 1000,
@@ -85,6 +102,18 @@ impl Assign {
             "processor_seconds": cpu_used,
             "connections_lost": summary.connections_lost,
         }))
+    }
+
+    /// Waits until all agents are in the fleet.
+    async fn known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
+        while server.metric(GRANTED).await? < self.agents as f64 {
+            ensure!(
+                SystemClock.elapsed(began_us) < DEADLINE,
+                "not all agents were claimed"
+            );
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        Ok(SystemClock.elapsed(began_us))
     }
 
     /// Waits until the fleet shows the configuration as applied on all agents.
