@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
 use ampora_proto::config::{self, decode_files};
 use ampora_proto::frame::encode_offer;
@@ -9,16 +10,22 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::ConfigHash;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use crate::collector::variables;
 
 /// A few dozen versions of the largest size (1 MiB); fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// An encoded offer, or the reason why there is none.
+pub type LoadedOffer = Result<Bytes, Arc<OfferError>>;
+
 /// Encoded offers by configuration hash.
 #[derive(Debug, Default)]
 pub struct OfferCache {
     cached: Mutex<OfferLru>,
+    /// Loads in progress. All sockets ask for a new version at the same time, and share one result.
+    loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<LoadedOffer>>>>,
 }
 
 #[derive(Debug, Default)]
@@ -51,10 +58,20 @@ impl OfferCache {
     ///
     /// # Errors
     /// Fails when the body is missing, unreadable or damaged; the agent is then not offered anything.
-    pub async fn get(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
+    pub async fn get(&self, hash: ConfigHash, consensus: &Consensus) -> LoadedOffer {
         if let Some(offer) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
+        let shared = self.loading.lock().entry(hash).or_default().clone();
+        let load = || async {
+            let loaded = self.load(hash, consensus).await;
+            self.loading.lock().remove(&hash);
+            loaded.map_err(Arc::new)
+        };
+        shared.get_or_init(load).await.clone()
+    }
+
+    async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
         let rendering = consensus.view().fleet.renderings(hash).next().cloned();
         let body = consensus
             .read_body(rendering.as_ref().map_or(hash, |found| found.template))

@@ -1,20 +1,33 @@
 //! Rate limits the reports that this node proposes.
 //!
 //! Each agent has at most one pending report, so throttling delays reports without growing a queue.
+//! A reserve lets the reports of a rollout pass at the speed of the log, while a fleet that reports without pause
+//! stays limited.
 
 use super::budget::TokenBucket;
 
-/// The maximum number of updates per second and node.
+/// The sustained number of updates per second and node.
 const UPDATES_PER_SECOND: u32 = 2_000;
 
-/// The maximum size of updates per second and node.
+/// The sustained size of updates per second and node.
 const BYTES_PER_SECOND: u32 = 1024 * 1024;
+
+/// The time in which an empty reserve refills.
+const RESERVE_MS: u64 = 600_000;
+
+/// The refill time of one update. The reserve holds 300 000 updates: three for each of 100 000 agents.
+const RESERVE_MS_PER_UPDATE: u64 = 2;
+
+/// The bytes that refill per millisecond. The reserve holds about 77 MB.
+const RESERVE_BYTES_PER_MS: u64 = 128;
 
 /// A node's rate limiter for reports.
 #[derive(Debug)]
 pub struct ReportLimiter {
     updates: TokenBucket,
     bytes: TokenBucket,
+    /// Boot time at which the reserve is full again.
+    reserve_full_ms: u64,
 }
 
 impl Default for ReportLimiter {
@@ -22,18 +35,31 @@ impl Default for ReportLimiter {
         Self {
             updates: TokenBucket::new(UPDATES_PER_SECOND, 0),
             bytes: TokenBucket::new(BYTES_PER_SECOND, 0),
+            reserve_full_ms: 0,
         }
     }
 }
 
 impl ReportLimiter {
-    /// Whether another report may be proposed.
-    pub fn allows(&mut self, now_ms: u64) -> bool {
+    /// Whether another report may be proposed. The reserve counts only if `may_burst` is set.
+    pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
+        self.is_within_rate(now_ms)
+            || may_burst && self.reserve_full_ms.saturating_sub(now_ms) < RESERVE_MS
+    }
+
+    fn is_within_rate(&mut self, now_ms: u64) -> bool {
         self.updates.has(1, now_ms) && self.bytes.has(1, now_ms)
     }
 
     /// Charges a report to the budget. It may be larger than the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now_ms: u64) {
+        if !self.is_within_rate(now_ms) {
+            let cost_ms = (bytes as u64)
+                .div_ceil(RESERVE_BYTES_PER_MS)
+                .max(RESERVE_MS_PER_UPDATE);
+            self.reserve_full_ms = self.reserve_full_ms.max(now_ms).saturating_add(cost_ms);
+            return;
+        }
         self.updates.spend(1, now_ms);
         self.bytes
             .spend(u32::try_from(bytes).unwrap_or(u32::MAX), now_ms);
@@ -44,9 +70,9 @@ impl ReportLimiter {
 mod tests {
     use super::*;
 
-    fn sent(limiter: &mut ReportLimiter, bytes: usize, at_ms: u64) -> u32 {
+    fn sent(limiter: &mut ReportLimiter, bytes: usize, at_ms: u64, may_burst: bool) -> u32 {
         let mut count = 0;
-        while limiter.allows(at_ms) {
+        while limiter.allows(at_ms, may_burst) {
             limiter.charge(bytes, at_ms);
             count += 1;
         }
@@ -54,10 +80,24 @@ mod tests {
     }
 
     #[test]
+    fn reserve_allows_one_burst_and_refills_slowly() {
+        let mut limiter = ReportLimiter::default();
+        assert_eq!(sent(&mut limiter, 100, 0, true), 302_000);
+        assert_eq!(sent(&mut limiter, 100, 1_000, true), 2_500);
+        assert_eq!(
+            sent(&mut limiter, 4096, 10 * RESERVE_MS, true),
+            256 + 18_750
+        );
+    }
+
+    #[test]
     fn small_reports_are_bounded_by_number_and_large_ones_by_bytes() {
         let mut limiter = ReportLimiter::default();
-        assert_eq!(sent(&mut limiter, 100, 0), UPDATES_PER_SECOND);
-        assert_eq!(sent(&mut limiter, 100, 500), UPDATES_PER_SECOND / 2);
-        assert_eq!(sent(&mut limiter, 4096, 10_000), BYTES_PER_SECOND / 4096);
+        assert_eq!(sent(&mut limiter, 100, 0, false), UPDATES_PER_SECOND);
+        assert_eq!(sent(&mut limiter, 100, 500, false), UPDATES_PER_SECOND / 2);
+        assert_eq!(
+            sent(&mut limiter, 4096, 10_000, false),
+            BYTES_PER_SECOND / 4096
+        );
     }
 }

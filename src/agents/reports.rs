@@ -17,7 +17,7 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 /// The updates waiting to be proposed: at most one per agent of this node.
 #[derive(Debug, Default)]
 pub struct PendingReports {
-    pending: BTreeMap<InstanceUid, PendingUpdate>,
+    pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
     due: BTreeSet<(u64, InstanceUid)>,
     proposed: BTreeMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until their claim is settled.
@@ -113,7 +113,7 @@ impl PendingReports {
             update,
             due_ms,
         };
-        self.pending.insert(uid, pending);
+        self.pending.insert(uid, Box::new(pending));
     }
 
     /// Takes the update of the agent that has been due longest at `now_ms`.
@@ -174,6 +174,18 @@ impl PendingReports {
             && let Some(pending) = self.pending.get(&uid)
         {
             self.due.insert((pending.due_ms, uid));
+        }
+    }
+
+    /// Drops the agent's pending update if `record` already has all of it, as after a claim that included it.
+    pub fn drop_if_recorded(&mut self, uid: InstanceUid, record: Option<&AgentRecord>) {
+        let is_recorded = self.pending.get(&uid).is_some_and(|pending| {
+            pending.failed.is_none()
+                && pending.unhealthy.is_none()
+                && urgency(&pending.update, record) == Urgency::Nothing
+        });
+        if is_recorded && !self.in_flight.contains_key(&uid) {
+            self.drop_pending(uid);
         }
     }
 

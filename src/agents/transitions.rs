@@ -42,7 +42,10 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
     match action {
         // A claim waits for the log, so it runs after the lock is released.
         Action::Claim => {}
-        Action::SettleClaim => server.batches.claim_settled(uid),
+        Action::SettleClaim => {
+            let record = || server.consensus.view().fleet.agent_record(uid).cloned();
+            server.batches.claim_settled(uid, record);
+        }
         Action::Begin(fence) => begin(server, uid, state, fence),
         Action::RecordDisconnect(fence, reason) => {
             let reason = DisconnectReason::released(reason, server.proposer.node);

@@ -429,6 +429,10 @@ impl RowStore for Rows {
         }
     }
 
+    fn backlog_percent(&self) -> usize {
+        self.shared.waiting.lock().bytes / (WAITING_BYTES_MAX / 100)
+    }
+
     fn overloaded(&self) -> bool {
         self.shared.waiting.lock().bytes > WAITING_BYTES_MAX
     }

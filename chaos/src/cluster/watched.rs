@@ -29,6 +29,10 @@ impl RowStore for ObservedRows {
         self.rows.stage(change);
     }
 
+    fn backlog_percent(&self) -> usize {
+        self.rows.backlog_percent()
+    }
+
     fn overloaded(&self) -> bool {
         self.rows.overloaded()
     }

@@ -93,6 +93,9 @@ pub trait RowStore: fmt::Debug + Send + Sync + 'static {
     /// Returns `true` if the queue is so long that proposals must be rejected.
     fn overloaded(&self) -> bool;
 
+    /// Returns the length of the queue as a percentage of the length at which the store is overloaded.
+    fn backlog_percent(&self) -> usize;
+
     /// Returns why writes are currently rejected, for example because the disk is almost full.
     fn refusal(&self) -> Option<String>;
 

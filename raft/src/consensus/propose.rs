@@ -16,7 +16,7 @@ use crate::fleet::limits::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES};
 use crate::fleet::sizes::entry_bytes;
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Entry, Origin, Proposal};
+use crate::proposal::{Entry, Origin, Proposal, SessionOp};
 
 /// How long to wait for an outcome. Afterwards it counts as unknown.
 pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -34,7 +34,27 @@ const ELECTION_DEADLINE_MS: u64 = 4_000;
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_LAST: Duration = Duration::from_millis(200);
 
+/// The backlog of rows above which a node proposes no bursts of reports.
+const BEHIND_PERCENT: usize = 12;
+
+/// The backlog of rows above which the leader refuses batches of reports. The rest is kept for leases and operators.
+const REPORTS_PERCENT_MAX: usize = 50;
+
+/// Whether a proposal consists mostly of agents' reports. Their node retries them, so they can wait.
+fn is_deferrable(proposal: &Proposal) -> bool {
+    let Proposal::NodeBatch(batch) = proposal else {
+        return false;
+    };
+    let is_report = |op: &&SessionOp| matches!(op, SessionOp::Report { .. });
+    batch.ops.iter().filter(is_report).count() * 2 > batch.ops.len()
+}
+
 impl Consensus {
+    /// Returns `true` if this node applies entries faster than it writes their rows.
+    pub fn is_store_behind(&self) -> bool {
+        self.store.backlog_percent() > BEHIND_PERCENT
+    }
+
     /// Proposes a change, through the leader if necessary. Returns when this node has applied the entry.
     ///
     /// # Errors
@@ -138,7 +158,9 @@ impl Consensus {
         origin: Origin,
         proposal: Proposal,
     ) -> Result<Committed, ProposeError> {
-        if self.store.overloaded() {
+        if self.store.overloaded()
+            || self.store.backlog_percent() > REPORTS_PERCENT_MAX && is_deferrable(&proposal)
+        {
             return Err(ProposeError::Overloaded);
         }
         if let Some(reason) = self.store.refusal() {

@@ -44,7 +44,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         } else {
             server.clock.boot_ms()
         };
-        let batch = batches.next_batch(now_ms);
+        let batch = batches.next_batch(now_ms, !server.consensus.is_store_behind());
         if batch.ops.is_empty() {
             if stopping {
                 return;

@@ -4,6 +4,7 @@
 //! The queue holds at most one update and a few session changes per agent.
 
 mod drive;
+mod op;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub use self::drive::drive;
+use self::op::{Completion, QueuedOp, RequestKey};
 use super::report_limiter::ReportLimiter;
 use super::reports::PendingReports;
 use crate::telemetry::names;
@@ -69,62 +71,11 @@ struct OpQueue {
     limiter: ReportLimiter,
 }
 
-/// Identifies an outstanding enrollment or rename.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum RequestKey {
-    Enroll(InstanceUid),
-    Rename(InstanceUid),
-}
-
 /// A batch of operations and its epoch.
 #[derive(Debug)]
 struct OpBatch {
     epoch: Epoch,
     ops: Vec<QueuedOp>,
-}
-
-/// An operation and the channel for its outcome.
-#[derive(Debug)]
-struct QueuedOp {
-    op: SessionOp,
-    answer: Option<oneshot::Sender<OpOutcome>>,
-}
-
-impl QueuedOp {
-    /// Returns the agent if this operation is a report.
-    fn reporting_agent(&self) -> Option<InstanceUid> {
-        match self.op {
-            SessionOp::Report { uid, .. } => Some(uid),
-            SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
-            | SessionOp::Release { .. }
-            | SessionOp::Rename { .. }
-            | SessionOp::Enroll { .. } => None,
-        }
-    }
-
-    fn request_key(&self) -> Option<RequestKey> {
-        match self.op {
-            SessionOp::Enroll { uid, .. } => Some(RequestKey::Enroll(uid)),
-            SessionOp::Rename { from, .. } => Some(RequestKey::Rename(from)),
-            SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
-            | SessionOp::Release { .. }
-            | SessionOp::Report { .. } => None,
-        }
-    }
-
-    /// Whether the operation stays valid in a new epoch. Reports and releases do not, because their
-    /// session has ended.
-    fn survives_epoch(&self) -> bool {
-        match self.op {
-            SessionOp::Claim { .. }
-            | SessionOp::ClaimDescribed { .. }
-            | SessionOp::Rename { .. }
-            | SessionOp::Enroll { .. } => true,
-            SessionOp::Release { .. } | SessionOp::Report { .. } => false,
-        }
-    }
 }
 
 impl Batcher {
@@ -201,9 +152,17 @@ impl Batcher {
         outcome
     }
 
-    /// Releases the reports that were held during the agent's claim.
-    pub fn claim_settled(&self, uid: InstanceUid) {
-        self.queue.lock().reports.release_hold(uid);
+    /// Releases the reports that were held during the agent's claim, unless the claim included them.
+    pub fn claim_settled(
+        &self,
+        uid: InstanceUid,
+        record: impl FnOnce() -> Option<Arc<AgentRecord>>,
+    ) {
+        let mut queue = self.queue.lock();
+        // Read under the lock, so that the record includes every batch marked as committed.
+        queue.reports.drop_if_recorded(uid, record().as_deref());
+        queue.reports.release_hold(uid);
+        drop(queue);
         self.wake.notify_one();
     }
 
@@ -346,7 +305,7 @@ impl Batcher {
     }
 
     /// Takes the next batch: session operations in arrival order, then due reports.
-    fn next_batch(&self, now_ms: u64) -> OpBatch {
+    fn next_batch(&self, now_ms: u64, may_burst: bool) -> OpBatch {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
         if queue.suspended {
@@ -362,7 +321,7 @@ impl Batcher {
         let (mut rows, mut bytes) = (0, 0);
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
             let next = queue.session_ops.pop_front();
-            let Some(queued) = next.or_else(|| queue.next_report(now_ms)) else {
+            let Some(queued) = next.or_else(|| queue.next_report(now_ms, may_burst)) else {
                 break;
             };
             rows += rows_of(&queued.op);
@@ -410,30 +369,6 @@ impl Batcher {
     }
 }
 
-/// The bookkeeping to do once an operation is committed.
-enum Completion {
-    Reported(InstanceUid),
-    Requested(RequestKey),
-}
-
-impl Completion {
-    fn reported(&self) -> Option<InstanceUid> {
-        match self {
-            Self::Reported(uid) => Some(*uid),
-            Self::Requested(_) => None,
-        }
-    }
-}
-
-impl QueuedOp {
-    fn done(&self) -> Option<Completion> {
-        let completion = || self.request_key().map(Completion::Requested);
-        self.reporting_agent()
-            .map(Completion::Reported)
-            .or_else(completion)
-    }
-}
-
 impl OpQueue {
     /// Drops the operations that do not survive a new epoch.
     fn purge(&mut self) {
@@ -461,8 +396,8 @@ impl OpQueue {
     }
 
     /// Takes the next due report, if the rate limit allows it.
-    fn next_report(&mut self, now_ms: u64) -> Option<QueuedOp> {
-        if now_ms != SHUTDOWN_MS && !self.limiter.allows(now_ms) {
+    fn next_report(&mut self, now_ms: u64, may_burst: bool) -> Option<QueuedOp> {
+        if now_ms != SHUTDOWN_MS && !self.limiter.allows(now_ms, may_burst) {
             return None;
         }
         let (uid, update) = self.reports.next_due(now_ms)?;

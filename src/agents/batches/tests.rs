@@ -26,7 +26,7 @@ fn batches_stay_within_the_entry_limits() {
     }
     let (mut ops, mut rounds) = (0, 0);
     loop {
-        let batch = batches.next_batch(u64::MAX).ops;
+        let batch = batches.next_batch(u64::MAX, false).ops;
         if batch.is_empty() {
             break;
         }
@@ -60,14 +60,14 @@ fn reports_are_held_while_a_claim_is_pending() {
         let mut queue = batches.queue.lock();
         queue.reports.add(uid, update, None, 1_000);
     };
-    let next = || batches.next_batch(20_000).ops;
+    let next = || batches.next_batch(20_000, false).ops;
     add_report(claimed, "before");
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "after");
     add_report(owned, "well");
     let reports: Vec<_> = next().iter().map(QueuedOp::reporting_agent).collect();
     assert_eq!(reports, [None, Some(owned)]);
-    batches.claim_settled(claimed);
+    batches.claim_settled(claimed, || None);
     let ops = next();
     let [
         QueuedOp {
@@ -84,7 +84,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "gone");
     assert!(batches.discard_pending(claimed));
-    batches.claim_settled(claimed);
+    batches.claim_settled(claimed, || None);
     assert_eq!(next().len(), 1, "the claim alone");
     assert_eq!(next().len(), 0);
 }

@@ -60,6 +60,24 @@ fn status(status: ConfigStatus) -> AgentUpdate {
 }
 
 #[test]
+fn update_that_a_late_claim_has_recorded_is_not_proposed_again() {
+    for (healthy, is_in_flight, is_kept) in [
+        (true, false, false),
+        (false, false, true),
+        (true, true, true),
+    ] {
+        let mut reports = PendingReports::default();
+        if is_in_flight {
+            reports.add(UID, health_update(health(false, "")), None, 0);
+            reports.next_due(0).expect("due");
+        }
+        reports.add(UID, health_update(health(healthy, "")), None, 0);
+        reports.drop_if_recorded(UID, Some(&record()));
+        assert_eq!(reports.next_due_ms().is_some(), is_kept);
+    }
+}
+
+#[test]
 fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, health_update(health(false, "a")), Some(&record), 1_000);

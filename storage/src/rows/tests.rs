@@ -158,6 +158,7 @@ fn waiting_rows_are_bounded() {
     let part = bytes::Bytes::from(vec![1; 256 * 1024]);
     let mut parts = 0;
     while !writer.rows.overloaded() {
+        assert_eq!(writer.rows.backlog_percent() >= 50, parts >= 128);
         let key = RowKey::BodyPart(ConfigHash([1; 32]), parts);
         writer.stage(Vec::new(), vec![(key, Some(Row::BodyPart(part.clone())))]);
         parts += 1;

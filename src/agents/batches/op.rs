@@ -1,0 +1,81 @@
+//! A session operation that waits for the log.
+
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::outcome::OpOutcome;
+use ampora_raft::proposal::SessionOp;
+use tokio::sync::oneshot;
+
+/// Identifies an outstanding enrollment or rename.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RequestKey {
+    Enroll(InstanceUid),
+    Rename(InstanceUid),
+}
+
+/// An operation and the channel for its outcome.
+#[derive(Debug)]
+pub(super) struct QueuedOp {
+    pub(super) op: SessionOp,
+    pub(super) answer: Option<oneshot::Sender<OpOutcome>>,
+}
+
+impl QueuedOp {
+    /// Returns the agent if this operation is a report.
+    pub(super) fn reporting_agent(&self) -> Option<InstanceUid> {
+        match self.op {
+            SessionOp::Report { uid, .. } => Some(uid),
+            SessionOp::Claim { .. }
+            | SessionOp::ClaimDescribed { .. }
+            | SessionOp::Release { .. }
+            | SessionOp::Rename { .. }
+            | SessionOp::Enroll { .. } => None,
+        }
+    }
+
+    pub(super) fn request_key(&self) -> Option<RequestKey> {
+        match self.op {
+            SessionOp::Enroll { uid, .. } => Some(RequestKey::Enroll(uid)),
+            SessionOp::Rename { from, .. } => Some(RequestKey::Rename(from)),
+            SessionOp::Claim { .. }
+            | SessionOp::ClaimDescribed { .. }
+            | SessionOp::Release { .. }
+            | SessionOp::Report { .. } => None,
+        }
+    }
+
+    /// Whether the operation stays valid in a new epoch. Reports and releases do not, because their
+    /// session has ended.
+    pub(super) fn survives_epoch(&self) -> bool {
+        match self.op {
+            SessionOp::Claim { .. }
+            | SessionOp::ClaimDescribed { .. }
+            | SessionOp::Rename { .. }
+            | SessionOp::Enroll { .. } => true,
+            SessionOp::Release { .. } | SessionOp::Report { .. } => false,
+        }
+    }
+}
+
+/// The bookkeeping to do once an operation is committed.
+pub(super) enum Completion {
+    Reported(InstanceUid),
+    Requested(RequestKey),
+}
+
+impl Completion {
+    pub(super) fn reported(&self) -> Option<InstanceUid> {
+        match self {
+            Self::Reported(uid) => Some(*uid),
+            Self::Requested(_) => None,
+        }
+    }
+}
+
+impl QueuedOp {
+    pub(super) fn done(&self) -> Option<Completion> {
+        let completion = || self.request_key().map(Completion::Requested);
+        self.reporting_agent()
+            .map(Completion::Reported)
+            .or_else(completion)
+    }
+}
