@@ -1,6 +1,6 @@
 //! The state of one agent on the node that serves it: session, connection and ownership.
 //!
-//! The state lock is never held across an await, or while the registry or another agent is locked anew.
+//! The state lock is never held across an await. The lock order is: registry shard, agent, queues.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! A claim is a compare-and-set on the last known fence. Between two nodes, the later live
 //! connection wins: after a conflict, a node pings its socket before it retries. A node that loses
-//! a session detaches the agent but leaves the socket open, because further traffic on it reveals
+//! a session stops serving the agent but leaves the socket open, because further traffic on it reveals
 //! two agents with the same uid.
 
 use std::collections::BTreeSet;
@@ -66,7 +66,7 @@ pub async fn ensure_owned(
     source: &MessageSource,
     first_report: Option<Box<AgentUpdate>>,
 ) -> ClaimStatus {
-    if !notify(server, agent, OwnershipEvent::ClaimWanted) {
+    if !lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
         return status(agent);
     }
     let claim = Claim {
@@ -92,13 +92,13 @@ pub async fn ensure_owned(
 
 /// Claims the session in the background.
 pub(super) fn claim_soon(server: &Arc<AgentServer>, agent: &Arc<Agent>) {
-    if notify(server, agent, OwnershipEvent::ClaimWanted) {
+    if lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
         server.tasks.spawn(reclaim(server.clone(), agent.clone()));
     }
 }
 
 /// Locks the agent and calls [`transitions::apply`].
-fn notify(server: &AgentServer, agent: &Agent, event: OwnershipEvent) -> bool {
+fn lock_and_apply(server: &AgentServer, agent: &Agent, event: OwnershipEvent) -> bool {
     transitions::apply(server, agent.uid, &mut agent.lock(), event)
 }
 
@@ -142,7 +142,7 @@ async fn run(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> Claim
         let Some(recorded) = expected else {
             // Refused agents retry, so refuse them without writing to the log.
             count_claim("agent_limit");
-            notify(server, agent, OwnershipEvent::ClaimFailed);
+            lock_and_apply(server, agent, OwnershipEvent::ClaimFailed);
             return ClaimStatus::Refused;
         };
         let owner = server.owned_elsewhere(uid);
@@ -191,7 +191,7 @@ async fn run(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> Claim
         }
     }
     count_claim("failed");
-    notify(server, agent, OwnershipEvent::ClaimFailed);
+    lock_and_apply(server, agent, OwnershipEvent::ClaimFailed);
     transitions::drop_if_idle(server, uid);
     ClaimStatus::Pending
 }
@@ -249,7 +249,7 @@ fn takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> 
     let owner = server.owned_elsewhere(uid)?.node;
     let now_ms = server.clock.boot_ms();
     if server.takeovers.was_taken_from(uid, owner, now_ms) && !state.holder.has_reclaimed() {
-        Some(Takeover::Reclaimed)
+        Some(Takeover::TakenBack)
     } else {
         Some(Takeover::Moved)
     }
@@ -283,7 +283,7 @@ pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) 
 pub(super) async fn clear_fences(server: &AgentServer) {
     for chunk in server.registry.uids().chunks(RECLAIM_CHUNK) {
         for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
-            notify(server, &agent, OwnershipEvent::EpochEnded);
+            lock_and_apply(server, &agent, OwnershipEvent::EpochEnded);
         }
         tokio::task::yield_now().await;
     }

@@ -80,7 +80,7 @@ impl Reply {
 pub fn handle(
     server: &Arc<AgentServer>,
     source: &MessageSource,
-    mut carried: Option<Arc<Agent>>,
+    carried: Option<Arc<Agent>>,
     incoming: Result<Incoming, Box<Malformed>>,
 ) -> Reply {
     let incoming = match incoming {
@@ -91,18 +91,30 @@ pub fn handle(
             return Reply::unserved(source, &malformed.reply);
         }
     };
-    let (sent_uid, sequence) = (incoming.uid, incoming.message.sequence_num);
-    let kind = kind(&incoming.message);
-    frames::received(kind);
-    let Some(mut arrival) = identity::identify(server, source, incoming) else {
+    let sent_uid = incoming.uid;
+    frames::received(kind(&incoming.message));
+    let Some(arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
         let reply = enrollment::error_reply(server, source, sent_uid, refusal);
         return Reply::unserved(source, &reply);
     };
+    serve(server, source, carried, arrival, false)
+}
+
+/// Finds the agent of a message, and processes the message as soon as the agent is ready.
+fn serve(
+    server: &Arc<AgentServer>,
+    source: &MessageSource,
+    mut carried: Option<Arc<Agent>>,
+    mut arrival: Arrival,
+    is_retry: bool,
+) -> Reply {
+    let (sent_uid, kind) = (arrival.incoming.uid, kind(&arrival.incoming.message));
+    let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
         let needs_log = !enrollment::is_enrolled(server, source, uid)
-            || source.transport() == Transport::Http && delivery::is_waiting(server, uid);
+            || is_poll && delivery::is_waiting(server, uid);
         let agent = carried.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
         let mut state = agent.lock();
@@ -118,16 +130,23 @@ pub fn handle(
                 continue;
             }
         }
+        let turn = agent.turn.try_lock().ok();
+        // Overlapping polls say nothing about the agent's interval.
+        let sequence = turn
+            .is_some()
+            .then_some(arrival.incoming.message.sequence_num);
         last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
-        if !needs_log
-            && state.ownership.is_owned()
-            && let Ok(_turn) = agent.turn.try_lock()
-        {
+        if !needs_log && state.ownership.is_owned() && turn.is_some() {
             return process(server, source, &agent, state, arrival);
         }
         let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
         return Reply::Pending(Box::pin(async move {
-            let _turn = agent.turn.lock().await;
+            let turn = agent.turn.lock().await;
+            if is_poll && !is_retry && !agent.lock().ownership.is_connected() {
+                // An overlapping poll has disconnected the agent in the meantime.
+                drop(turn);
+                return serve(&server, &source, None, arrival, true).resolve().await;
+            }
             if let Err(refusal) = prepare(&server, &source, &agent, &arrival.incoming).await {
                 transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
                 return (refusal, Attachment::Unchanged);
@@ -197,6 +216,10 @@ fn process(
     if let Some(report) = &mut outcome.report {
         measure_apply(server, uid, &mut state, report);
         shared_uid::explain(server, &state, report);
+    }
+    if !state.ownership.is_connected() {
+        // The agent moved while the message waited. An attached session would never be dropped.
+        state.session.connection_lost(source.connection());
     }
     // A displaced socket stays attached, because its pongs and its end still matter.
     let attachment = if outcome.goodbye || state.ownership.can_drop() {

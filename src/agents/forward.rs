@@ -194,7 +194,7 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
         return empty_reply(MISDIRECTED);
     }
     let source = MessageSource {
-        channel: Channel::OtherNode,
+        channel: Channel::ForwardedPoll,
         client: None,
         token: request.token,
     };

@@ -19,13 +19,14 @@ pub fn record(
     state: &mut ConnectionState,
     source: &MessageSource,
     kind: MessageKind,
-    sequence: u64,
+    sequence: Option<u64>,
     now_ms: u64,
 ) {
     let wall_ms = server.clock.wall_ms();
     // A consecutive sequence number shows that the process kept running, however long the gap.
     let last = state.session.last_sequence();
-    let is_consecutive = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
+    let is_consecutive =
+        sequence.is_some() && last.and_then(|last| last.checked_add(1)) == sequence;
     let before = std::mem::replace(&mut state.last_connection, source.connection());
     if is_consecutive && before == source.connection() {
         let silent_ms = match state.last_seen_ms {

@@ -75,7 +75,7 @@ pub enum Takeover {
     /// The agent has probably reconnected to that node.
     Moved,
     /// That node took back a session that this node had just taken, so the agent here is a duplicate.
-    Reclaimed,
+    TakenBack,
 }
 
 /// The state of the fleet after it has ended a session of this node.
@@ -105,13 +105,13 @@ pub enum OwnershipAction {
     /// Propose the release of the session.
     Release(Fence, ReleaseReason),
     /// Tell the OpAMP session that its connection is closed.
-    Close(ConnectionKey),
+    ConnectionLost(ConnectionKey),
     /// Stop serving the socket, but keep it open: further traffic reveals a duplicate uid.
     Displace,
     /// Stop serving the connection. A socket gets a new uid, and polls are forwarded.
-    Detach(ConnectionKey),
+    Dismiss(ConnectionKey),
     /// Remove the agent from its socket, so that it reconnects as a new agent.
-    Evict,
+    Detach,
     /// Drop uncommitted reports, because another node may get newer ones.
     DiscardReports,
     /// Ask the agent for its full state.
@@ -122,7 +122,7 @@ pub enum OwnershipAction {
         moved: bool,
     },
     /// Drop the reports that are held for history, and compare later ones with the fleet record.
-    ForgetHistory,
+    ResetLastReported,
     /// Compare held and later reports with the fleet record.
     ResetBaseline,
     /// Record the next report of each kind in history, even if the fleet record already has it.
@@ -214,7 +214,7 @@ impl Ownership {
                     self.phase = Phase::Claiming;
                 }
                 actions.extend([
-                    Action::ForgetHistory,
+                    Action::ResetLastReported,
                     Action::AbandonInstructions { moved: false },
                 ]);
             }
@@ -267,7 +267,7 @@ impl Ownership {
             return;
         }
         self.connection = None;
-        actions.push(Action::Close(connection));
+        actions.push(Action::ConnectionLost(connection));
         if let Some(fence) = self.fence() {
             self.phase = Phase::Unowned;
             actions.extend([
@@ -281,7 +281,7 @@ impl Ownership {
 
     fn end_session(&mut self, fence: Fence, end: SessionEnd, actions: &mut Vec<Action>) {
         if !self.is_owned() {
-            actions.push(Action::ForgetHistory);
+            actions.push(Action::ResetLastReported);
         }
         if self.fence() != Some(fence) {
             return;
@@ -295,8 +295,8 @@ impl Ownership {
                 self.claim(actions);
             }
             SessionEnd::Forgotten => {
-                self.connection = None;
-                actions.push(Action::Evict);
+                actions.extend(self.connection.take().map(Action::ConnectionLost));
+                actions.push(Action::Detach);
             }
         }
     }
@@ -305,7 +305,7 @@ impl Ownership {
     fn give_up(&mut self, takeover: Takeover, actions: &mut Vec<Action>) {
         self.phase = Phase::Unowned;
         actions.extend([
-            Action::ForgetHistory,
+            Action::ResetLastReported,
             Action::AbandonInstructions { moved: true },
             Action::RequestFullState,
         ]);
@@ -314,7 +314,7 @@ impl Ownership {
                 self.displaced = Some(socket);
                 actions.push(Action::Displace);
             }
-            Some(connection) => actions.push(Action::Detach(connection)),
+            Some(connection) => actions.push(Action::Dismiss(connection)),
             None => {}
         }
     }

@@ -32,7 +32,7 @@ pub enum Channel {
         is_owner_silent: bool,
     },
     /// A poll that another node has forwarded.
-    OtherNode,
+    ForwardedPoll,
 }
 
 impl MessageSource {
@@ -40,7 +40,7 @@ impl MessageSource {
     pub fn connection(&self) -> ConnectionKey {
         match self.channel {
             Channel::Socket(connection, _) => connection,
-            Channel::Polling { .. } | Channel::OtherNode => POLLS,
+            Channel::Polling { .. } | Channel::ForwardedPoll => POLLS,
         }
     }
 
@@ -48,7 +48,7 @@ impl MessageSource {
     pub fn socket(&self) -> Option<&Arc<SocketWakeup>> {
         match &self.channel {
             Channel::Socket(_, wake) => Some(wake),
-            Channel::Polling { .. } | Channel::OtherNode => None,
+            Channel::Polling { .. } | Channel::ForwardedPoll => None,
         }
     }
 
@@ -63,7 +63,7 @@ impl MessageSource {
         match self.channel {
             Channel::Socket(..) => true,
             Channel::Polling { is_owner_silent } => is_owner_silent,
-            Channel::OtherNode => false,
+            Channel::ForwardedPoll => false,
         }
     }
 

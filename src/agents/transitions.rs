@@ -62,7 +62,8 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             let last_sequence = state.session.resumable_sequence();
             server.batches.release(uid, fence, reason, last_sequence);
         }
-        Action::Close(connection) => {
+        Action::ConnectionLost(connection) => {
+            state.holder.connection_gone(connection);
             state.session.connection_lost(connection);
             server.schedule(uid, state.session.poll_timeout());
         }
@@ -71,14 +72,14 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             state.holder.message(Sender::on(OTHER_NODE), now_ms);
             state.ping();
         }
-        Action::Detach(connection) => {
+        Action::Dismiss(connection) => {
             state.holder.connection_gone(connection);
             if connection != POLLS {
                 identity::issue(server, uid, state, connection, None);
             }
             state.ping();
         }
-        Action::Evict => {
+        Action::Detach => {
             if let Some(socket) = &state.socket {
                 socket.detach(uid);
             }
@@ -94,7 +95,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             let events = state.session.abandon_instructions(moved);
             delivery::finish(server, uid, state, events);
         }
-        Action::ForgetHistory => state.last_reported.forget(),
+        Action::ResetLastReported => state.last_reported.forget(),
         Action::ResetBaseline => state.last_reported.reset_baseline(),
         Action::RecordAllReports => state.last_reported.treat_all_as_changed(),
     }

@@ -289,6 +289,7 @@ fn forgotten_agent_is_detached() {
         };
         nodes.propose(forget.by_operator("".into())).await;
         until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
+        until(|| nodes.node(1).registry.get(client.uid).is_none()).await;
     });
 }
 

@@ -10,7 +10,7 @@ const CONNECTIONS: [ConnectionKey; 3] = [POLLS, ConnectionKey(1), ConnectionKey(
 fn events() -> impl Strategy<Value = Vec<Event>> {
     let connection = || select(&CONNECTIONS[..]);
     let fence = || (1..3_u64).prop_map(Fence);
-    let takeover = || select(&[Takeover::Moved, Takeover::Reclaimed][..]);
+    let takeover = || select(&[Takeover::Moved, Takeover::TakenBack][..]);
     let end = prop_oneof![
         takeover().prop_map(SessionEnd::Taken),
         Just(SessionEnd::Vacant),
@@ -85,6 +85,63 @@ fn replay(
         check(before, *event, &actions, ownership);
     }
     ownership
+}
+
+#[test]
+fn each_end_of_a_session_has_its_actions() {
+    use Action::*;
+    let (socket, fence, reason) = (ConnectionKey(1), Fence(1), ReleaseReason::Drained);
+    let mut owned = Ownership::new(false);
+    assert_eq!(owned.handle(Event::Connected(socket)), []);
+    assert_eq!(owned.handle(Event::ClaimWanted), [Claim]);
+    let disconnect = Event::Disconnected(socket, reason);
+    assert_eq!(
+        { owned }.handle(disconnect),
+        [ConnectionLost(socket), DiscardReports]
+    );
+    let grant = Grant {
+        fence,
+        created: true,
+        reported: true,
+    };
+    assert_eq!(
+        owned.handle(Event::Granted(grant)),
+        [SettleClaim, RecordAllReports, Begin(fence)]
+    );
+
+    let after = |event| { owned }.handle(event);
+    assert_eq!(
+        after(disconnect),
+        [
+            ConnectionLost(socket),
+            RecordDisconnect(fence, reason),
+            Release(fence, reason)
+        ]
+    );
+    assert_eq!(
+        after(Event::EpochEnded),
+        [ResetLastReported, AbandonInstructions { moved: false }]
+    );
+    let given_up = |last| {
+        vec![
+            ResetLastReported,
+            AbandonInstructions { moved: true },
+            RequestFullState,
+            last,
+        ]
+    };
+    for (end, mut expected) in [
+        (SessionEnd::Vacant, vec![RequestFullState, Claim]),
+        (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
+        (SessionEnd::Taken(Takeover::Moved), given_up(Displace)),
+        (
+            SessionEnd::Taken(Takeover::TakenBack),
+            given_up(Dismiss(socket)),
+        ),
+    ] {
+        expected.insert(0, RecordEnd(fence, end));
+        assert_eq!(after(Event::SessionEnded(fence, end)), expected);
+    }
 }
 
 proptest! {
