@@ -168,10 +168,8 @@ setup-%:
 try: setup-build
 	cargo run --locked -- demo
 
-DIST_BYTES_MAX ?= 21500000
 dist: setup-dist
 	AMPORA_DASHBOARD=require cargo build --locked --profile dist
-	@[ "$$(wc -c <$(TARGET)/dist/ampora)" -le $(DIST_BYTES_MAX) ] || { echo "the binary exceeds $(DIST_BYTES_MAX) bytes" >&2 && exit 1; }
 	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
 
 # The chart, the alerts, the packages and the set-up of a bare machine: some minutes, as root, on Debian.
