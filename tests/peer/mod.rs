@@ -82,6 +82,7 @@ fn alert(error: &io::Error) -> Option<&rustls::Error> {
 
 #[tokio::test]
 async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
+    let _guard = node::LISTENER_LOCK.lock().await;
     let (node, member) = (Node::start().await, Key::new());
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
     assert_eq!(

@@ -21,6 +21,9 @@ use super::client::SOON;
 
 const REFUSED: &str = "ampora_peer_refused_total";
 
+/// Held by each test that runs a peer listener in this process, because all listeners share the counters of rejections.
+pub(crate) static LISTENER_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Responds to the requests of these tests.
 pub(crate) struct TestHandler;
 

@@ -20,7 +20,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
 use super::*;
-use crate::peer::node::TestHandler;
+use crate::peer::node::{LISTENER_LOCK, TestHandler};
 
 /// Accepts any key. The parameter `text` of a request chooses the answer.
 struct Hostile {
@@ -85,6 +85,7 @@ async fn answer(request: Request<Incoming>, contact: String) -> Response<Body> {
 
 #[test]
 fn answers_of_a_region_are_bounded_and_refused_with_the_reason() {
+    let _guard = LISTENER_LOCK.blocking_lock();
     let (us, runtime) = (Cluster::of_one(), tokio::runtime::Runtime::new().unwrap());
     let (key, trust, tasks) = (
         NodeKey::from_join_secret(&[1; 32]).unwrap(),
