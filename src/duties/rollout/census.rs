@@ -109,9 +109,8 @@ fn add_member(
         census.stale.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
-    let is_unhealthy = period.is_some() || open.is_some_and(|open| is_inconclusive(record, open));
     let status = match session {
-        Some(session) => Some(status(record, session, candidate, is_unhealthy)),
+        Some(session) => Some(status(record, session, candidate, period.is_some())),
         None => status_of_absent(record, candidate, placement),
     };
     census.connected += u32::from(session.is_some());
@@ -243,15 +242,15 @@ fn unhealthy_period(
     })
 }
 
-/// Whether an agent became unhealthy between the start of its stage or rollout and its own offer. It neither counts
-/// toward the gate nor confirms the version.
+/// Whether an agent became unhealthy between the opening of its stage and its own offer. It neither counts
+/// toward the gate nor confirms the stage.
 fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
     let health = record.health.as_ref();
     health
         .filter(|health| health.precedes_offer)
         .is_some_and(|health| {
             let stage = open.stages.get(open.stage_of(record).unwrap_or(0));
-            health.since_ms >= stage.map_or(open.started_ms, |stage| stage.opened_ms)
+            stage.is_some_and(|stage| health.since_ms >= stage.opened_ms)
         })
 }
 
