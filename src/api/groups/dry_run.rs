@@ -45,10 +45,10 @@ impl ChangeQuery {
         }
     }
 
-    /// Falls back to the limit from the request body if the query has none.
+    /// Adds the limit from the request body. If the query has one too, the lower one applies.
     pub(crate) fn or_max(self, max_affected: Option<usize>) -> ChangeQuery {
         ChangeQuery {
-            max_affected: self.max_affected.or(max_affected),
+            max_affected: self.max_affected.into_iter().chain(max_affected).min(),
             ..self
         }
     }
