@@ -97,7 +97,13 @@ mod nightly {
         all.net().isolate(3);
         all.put(1, "lost");
         all.kill(3);
-        assert_eq!(local(&all.home_of(3), "cluster recover --yes").0, Some(0));
+        // The relays recognize the processes of a node by this setting.
+        let [listen, _] = all.net().settings(3);
+        let (code, printed) = local(
+            &all.home_of(3),
+            &format!("cluster recover --yes --set {listen}"),
+        );
+        assert_eq!(code, Some(0), "{printed}");
         exported("lost");
         all.start_again(3);
         all.net().heal();
