@@ -136,7 +136,12 @@ pub(in crate::api) async fn dispatch(
         return Err(invalid("region", "can be given only once"));
     }
     if target.get("at").is_some() {
-        return Err(invalid("region", "cannot be combined with `at`"));
+        let detail = "region cannot be combined with `at`";
+        return Err(Problem::at(
+            Code::HistoryUnsupported,
+            "/query/region",
+            detail,
+        ));
     }
     let own_name = api.own_region();
     let remotes = match &*region {
