@@ -91,25 +91,25 @@ impl Changes {
         })
     }
 
-    /// Waits until desired configurations may differ, sessions moved or failures were forgotten, and takes the
-    /// sets.
-    pub async fn next_desired(&self) -> (AgentSet, MovedSessions, ClearedFailures) {
+    /// Waits until desired configurations may differ or sessions moved, and takes the sets.
+    pub async fn next_desired(&self) -> (AgentSet, MovedSessions) {
         loop {
             {
                 let mut state = self.state.lock();
-                let is_idle = state.desired.is_empty()
-                    && state.moved.is_empty()
-                    && state.forgotten.is_empty();
-                if !is_idle {
+                if !state.desired.is_empty() || !state.moved.is_empty() {
                     return (
                         std::mem::take(&mut state.desired),
                         std::mem::take(&mut state.moved),
-                        std::mem::take(&mut state.forgotten),
                     );
                 }
             }
             self.desired.notified().await;
         }
+    }
+
+    /// Takes the failures that were cleared. Their agents are also in the set of [`Self::next_desired`].
+    pub fn take_cleared_failures(&self) -> ClearedFailures {
+        std::mem::take(&mut self.state.lock().forgotten)
     }
 
     /// Waits until a rollout may have progressed.
@@ -305,7 +305,7 @@ mod tests {
     async fn snapshot_wakes_every_task() {
         let changes = Changes::new(NodeId(1));
         changes.replaced(9);
-        let (agents, ..) = changes.next_desired().await;
+        let (agents, _) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::All);
         let (agents, dispatches) = changes.next_deliveries().await;
         assert!(agents == AgentSet::All && dispatches);
@@ -327,8 +327,8 @@ mod tests {
                 placement: true,
             }],
         );
-        let (agents, moved, forgotten) = changes.next_desired().await;
+        let (agents, moved) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
-        assert!(moved.is_empty() && forgotten.is_empty());
+        assert!(moved.is_empty() && changes.take_cleared_failures().is_empty());
     }
 }

@@ -16,18 +16,14 @@ const AGENTS_PER_YIELD: usize = 256;
 /// Runs until `stop`.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
-        let (agents, moved, forgotten) = tokio::select! {
+        let (agents, moved) = tokio::select! {
             taken = server.changes.next_desired() => taken,
             () = stop.cancelled() => return,
         };
         for (uid, fence) in moved {
             claims::session_moved(&server, uid, fence);
         }
-        for (uid, hash) in forgotten {
-            if let Some(agent) = server.registry.get(uid) {
-                agent.forget_failure(hash.0);
-            }
-        }
+        clear_failures(&server);
         let uids = match agents {
             AgentSet::Named(uids) => uids.into_iter().collect(),
             AgentSet::All => server.registry.uids(),
@@ -48,6 +44,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
+                // A rollout clears failures before the step that retries them, and this view may have that step.
+                // Clearing a failure after the retry would repeat the offer.
+                clear_failures(&server);
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
@@ -62,6 +61,15 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 agent.wake();
             }
             tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Lets sessions offer the versions again whose failures the fleet has cleared.
+fn clear_failures(server: &AgentServer) {
+    for (uid, hash) in server.changes.take_cleared_failures() {
+        if let Some(agent) = server.registry.get(uid) {
+            agent.forget_failure(hash.0);
         }
     }
 }
