@@ -117,12 +117,14 @@ impl Rings {
             "{rollout:#}"
         );
         self.until_all_run(1);
-        let offers: Vec<_> = self
-            .agents
-            .iter()
-            .map(|part| part.summary().bad_offers)
-            .collect();
+        let offers = self.offers();
         assert!(offers[0] > 0 && offers.ends_with(&[0, 0]), "{offers:?}");
+    }
+
+    /// Returns how often each part of the agents has received the second version.
+    fn offers(&self) -> Vec<u64> {
+        let parts = self.agents.iter();
+        parts.map(|part| part.summary().bad_offers).collect()
     }
 }
 
@@ -161,7 +163,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let soon = soon
         .format(&time::format_description::well_known::Rfc3339)
         .expect("a time");
-    let stages = "[{percent: 25, advance: manual}, {percent: 100}]";
+    let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("a file");
     let (file, first) = (file.to_str().expect("a path"), rings.newest_id());
     let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
@@ -194,10 +196,19 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
         .collect();
     reached.sort_unstable();
     assert_eq!(reached, preview.lines().take(25).collect::<Vec<_>>());
+    assert_eq!(rings.offers().iter().sum::<u64>(), 25);
     let shown = run(&["show", &id]);
     assert!(shown.contains("waiting  ########## 25 of 25"), "{shown}");
     run(&["advance", &id]);
     rings.until_all_run(2);
+
+    // A confirmed rollout does not block the next one while it watches for late failures.
+    let path = format!("/rollouts/{id}");
+    rings.until(1, &path, "all agents are counted", |rollout| {
+        rollout["counts"]["confirmed"] == 100
+    });
+    run(&["start", "edge", "--config=edge@1", "--stages=100"]);
+    assert_eq!(rings.cluster.get(1, &path)["state"], "succeeded");
 }
 
 mod nightly {
@@ -216,6 +227,9 @@ mod nightly {
         eventually("the first offer", WITHIN, || {
             (rings.agents[0].summary().bad_offers > 0).then_some(())
         });
+        for slot in 1..=3 {
+            rings.until(slot, &path, "every node has the rollout", |_| true);
+        }
         let leader = rings.cluster.leader(1);
         let place = rings.cluster.kill_in_place(leader);
         let cut_off = rings.cluster.other(leader);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX, TEXT_BYTES_MAX};
-use super::{Fleet, SAFETY_LEVEL};
+use super::{Fleet, SAFETY_LEVEL, SCALE_LEVEL};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, RolloutId};
 use crate::mutants::{self, Mutant};
@@ -99,6 +99,28 @@ impl Fleet {
         })
     }
 
+    /// Returns `true` if the group's open rollout has settled and all its agents have confirmed it. The rollout then
+    /// only watches for late failures.
+    fn is_fully_confirmed(&self, group: &Group) -> bool {
+        let assignment = group.assignment.as_ref();
+        self.meta.feature_level >= SCALE_LEVEL
+            && assignment.is_some_and(|assignment| assignment.next.is_none())
+            && self.open_rollout(&group.name).is_some_and(|open| {
+                open.state == RolloutState::Running
+                    && open.counts.confirmed >= open.counts.agents.max(1)
+            })
+    }
+
+    /// Ends the open rollout of a group because another one starts. `before` is the group before that change.
+    fn end_for_successor(&mut self, cx: &mut Context<'_>, before: &Group) {
+        let state = if self.is_fully_confirmed(before) {
+            RolloutState::Succeeded
+        } else {
+            RolloutState::Replaced
+        };
+        self.end_rollout(cx, &before.name, state, "");
+    }
+
     /// Ends and starts rollout records after an operator changed a group. `old_target` is the group's target version
     /// before the change.
     pub(super) fn record_target_change(
@@ -119,7 +141,9 @@ impl Fleet {
             self.end_rollout(cx, &group.name, RolloutState::Cancelled, reason);
             return;
         };
-        self.end_rollout(cx, &group.name, RolloutState::Replaced, "");
+        if let Some(before) = before {
+            self.end_for_successor(cx, before);
+        }
         let assignment = before.and_then(|before| before.assignment.as_ref());
         let settled = assignment.and_then(|assignment| assignment.settled.clone());
         let from = settled

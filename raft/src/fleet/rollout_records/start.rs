@@ -53,7 +53,7 @@ impl Fleet {
         self.put_variables(cx, name, variables);
         let group = self.record_operator_change(cx, "rollout.start", &stored, group);
         self.put_rollout(cx, rollout);
-        self.end_rollout(cx, name, RolloutState::Replaced, "");
+        self.end_for_successor(cx, &stored);
 
         let mut record = self.new_rollout(cx, &group, from, to);
         record.inherits_offers = inherits_offers;
@@ -80,7 +80,7 @@ impl Fleet {
             if is_settled {
                 self.is_in_progress(group)
             } else {
-                Some(open.id) != replaces
+                Some(open.id) != replaces && !self.is_fully_confirmed(group)
             }
         });
         if let Some(open) = blocking {

@@ -40,10 +40,15 @@ fn steer(log: &mut Log, to: RolloutCommand) -> Outcome {
 
 /// Records that three agents have confirmed.
 fn note(log: &mut Log, is_over: bool) {
+    note_confirmed(log, 3, is_over);
+}
+
+/// Records how many of four agents have confirmed.
+fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
     let record = newest(log);
     let counts = RolloutCounts {
         agents: 4,
-        confirmed: 3,
+        confirmed,
         ..RolloutCounts::default()
     };
     let note = RolloutNote {
@@ -127,6 +132,21 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
         steer(&mut log, RolloutCommand::RollBack),
         Outcome::Rejected(Rejection::RolloutOver(over.id))
     );
+}
+
+#[test]
+fn a_successor_ends_a_settled_rollout_as_succeeded_if_all_agents_have_confirmed() {
+    for (pace, confirmed, expected) in [
+        (Pace::AllAtOnce, 4, RolloutState::Succeeded),
+        (Pace::AllAtOnce, 3, RolloutState::Replaced),
+        (Pace::SlowStart, 4, RolloutState::Replaced),
+    ] {
+        let mut log = settled_with_records();
+        put(&mut log, 2, pace);
+        note_confirmed(&mut log, confirmed, false);
+        put(&mut log, 3, pace);
+        assert_eq!(states(&log), [RolloutState::Running, expected]);
+    }
 }
 
 #[test]
