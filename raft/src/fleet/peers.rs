@@ -3,7 +3,7 @@
 use super::audit::Json;
 use super::context::{Context, check_length};
 use super::limits::TEXT_BYTES_MAX;
-use super::{FEATURE_LEVEL, Fleet};
+use super::{FEATURE_LEVEL, Fleet, SCALE_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::records::Peer;
@@ -17,6 +17,11 @@ impl Fleet {
         check_length(&peer.address, TEXT_BYTES_MAX, "address of a node")?;
         if self.nodes.get(&peer.id).is_none() && self.peers.get(&peer.id).is_none() {
             return Err(Rejection::UnknownNode(peer.id));
+        }
+        // A node that was down while the level rose has an old data directory, which an old build still opens.
+        let (level, current) = (peer.level, self.meta.feature_level);
+        if current >= SCALE_LEVEL && level < current {
+            return Err(Rejection::LevelTooLow { level, current });
         }
         match self.peer_with_key(&peer.key) {
             Some(other) if other != peer.id => return Err(Rejection::PeerKeyTaken(other)),

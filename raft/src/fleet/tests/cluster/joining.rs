@@ -352,6 +352,26 @@ fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
 }
 
 #[test]
+fn a_member_cannot_return_to_a_build_below_the_feature_level() {
+    let mut log = Log::with_node();
+    log.outcome(Proposal::Initialize { lineage: 5 });
+    let current = crate::fleet::FEATURE_LEVEL;
+    log.outcome(Proposal::SetFeatureLevel { level: current }.by_operator("".into()));
+    let announce = |level| Proposal::PutPeer {
+        peer: Peer {
+            level,
+            ..peer(1, 1)
+        },
+    };
+    assert_eq!(log.outcome(announce(current)), Outcome::Done);
+    let level = current - 1;
+    assert_eq!(
+        log.outcome(announce(level)),
+        refused(Rejection::LevelTooLow { level, current })
+    );
+}
+
+#[test]
 fn each_proposal_states_its_feature_level() {
     let note = Proposal::NoteWallTime { begins: true };
     assert_eq!(note.level(), 1);
