@@ -344,7 +344,7 @@ pub enum RegionRejection {
     /// The invitation does not exist.
     #[error("there is no invitation for {0}")]
     UnknownInvitation(Arc<str>),
-    /// The name, or the cluster, is already connected in this direction.
+    /// The cluster is already connected in this direction, or the name belongs to another one.
     #[error("{0} is already connected: remove it first")]
     NameTaken(Arc<str>),
     /// Another cluster would have the name of this one.

@@ -46,6 +46,7 @@ impl Fleet {
         }
         let mut regions = Regions::clone(&self.regions);
         regions.perform(cx, &change.name, &change.step)?;
+        regions.check_same_cluster(&change.name)?;
         regions.settle_name(change.own_name.as_ref())?;
         if regions.added.len().max(regions.invitations.len()) > Regions::MAX {
             return Err(limit_reached("regions or invitations", Regions::MAX));
@@ -153,6 +154,18 @@ impl Regions {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a region and an invitation with the same name are the same cluster, because removing one ends both.
+    fn check_same_cluster(&self, name: &Arc<str>) -> Result<(), RegionRejection> {
+        let invitation = self.invitations.get(name);
+        let invited = invitation.and_then(|invitation| invitation.roster.as_ref());
+        match invited.zip(self.added.get(name)) {
+            Some((invited, added)) if invited.lineage != added.roster.lineage => {
+                Err(RegionRejection::NameTaken(Arc::clone(name)))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Gives this cluster its name, or checks it. No other cluster may have the same one.

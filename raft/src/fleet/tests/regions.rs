@@ -136,6 +136,21 @@ fn names_are_unique_and_fixed_while_a_connection_exists() {
 }
 
 #[test]
+fn a_name_means_the_same_cluster_in_both_directions() {
+    let mut eu = Cluster::new();
+    eu.change("us", add(2)).unwrap();
+    eu.change("us", invite(1)).unwrap();
+    eu.refuses(
+        "us",
+        accept(1, 3, 1),
+        RegionRejection::NameTaken("us".into()),
+    );
+    eu.change("us", accept(1, 2, 1)).unwrap();
+    eu.change("us", RegionStep::Remove).unwrap();
+    eu.refuses("us", add(3), RegionRejection::NameTaken("us".into()));
+}
+
+#[test]
 fn only_a_later_roster_of_the_same_cluster_replaces_the_keys() {
     let mut eu = Cluster::new();
     eu.change("us", add(2)).unwrap();

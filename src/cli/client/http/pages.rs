@@ -8,6 +8,9 @@ use super::{Call, Client, ClientError};
 /// The largest page size that the REST API allows.
 const PAGE_ITEMS: u32 = 1000;
 
+/// The maximum number of pages of one list. Another region could otherwise continue a list forever.
+const PAGES_MAX: usize = 10_000;
+
 impl Client {
     /// Fetches a page. If a list would end early because a region has missed one of its later pages, it tries again.
     async fn page(&self, call: Call<'_>, is_later: bool) -> Result<Value, ClientError> {
@@ -31,7 +34,7 @@ impl Client {
         let mut items: Vec<Value> = Vec::new();
         let mut token: Option<String> = None;
         let mut is_complete = true;
-        loop {
+        for _ in 0..PAGES_MAX {
             let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
             let page_size = limit.map_or(PAGE_ITEMS, |limit| {
                 limit.saturating_sub(fetched).min(PAGE_ITEMS)
@@ -42,11 +45,7 @@ impl Client {
                 .with("continue", token.as_ref());
             let mut response = self.page(page, token.is_some()).await?;
             let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
-                return Err(ClientError::UnexpectedResponse {
-                    url: self.base().to_owned(),
-                    status: StatusCode::OK.as_u16(),
-                    reason: format!("the list has no `{field}`"),
-                });
+                return Err(self.invalid_list(format!("the list has no `{field}`")));
             };
             let is_empty = page.is_empty();
             items.extend(page);
@@ -66,6 +65,15 @@ impl Client {
                     return Ok(response);
                 }
             }
+        }
+        Err(self.invalid_list(format!("the list has more than {PAGES_MAX} pages")))
+    }
+
+    fn invalid_list(&self, reason: String) -> ClientError {
+        ClientError::UnexpectedResponse {
+            url: self.base().to_owned(),
+            status: StatusCode::OK.as_u16(),
+            reason,
         }
     }
 }
