@@ -23,6 +23,8 @@ const SCANS_MAX: usize = 2;
 pub(super) struct LiveState {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
     scans: Arc<Semaphore>,
+    /// Counts and suggestions run one at a time, which leaves a permit of `scans` for lists.
+    count_turn: Arc<Semaphore>,
     pub(super) bus: EventBus,
     pub(super) faults: FaultCache,
     pub(super) trend: Mutex<Trend>,
@@ -33,6 +35,7 @@ impl LiveState {
         Self {
             index: Arc::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            count_turn: Arc::new(Semaphore::new(1)),
             bus: EventBus::new(),
             faults: FaultCache::default(),
             trend: Mutex::default(),
@@ -67,6 +70,13 @@ impl Api {
             Arc::clone(&index)
         })
         .await
+    }
+
+    /// Returns a handle for counting, whose scans never take all permits.
+    pub(super) fn for_counts(mut self) -> Self {
+        let turn = || Arc::clone(&self.live.count_turn);
+        self.scan_turn.get_or_insert_with(turn);
+        self
     }
 
     /// Runs a query over the current index on a blocking thread.

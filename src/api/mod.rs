@@ -77,7 +77,7 @@ pub struct Api {
     calls: Arc<Semaphore>,
     /// One permit per event stream.
     streams: Arc<Semaphore>,
-    /// Set for other clusters, which together scan the agents one query at a time.
+    /// Set for queries that scan the agents one at a time: those of other clusters, and counts.
     scan_turn: Option<Arc<Semaphore>>,
     regions: Arc<regions::RegionRegistry>,
     snapshots: Arc<cluster::snapshots::Snapshots>,

@@ -51,6 +51,7 @@ pub(crate) async fn counts(
     let keys = split_list(query.by.as_deref(), "by", KEYS_MAX)?.into_iter();
     let (keys, columns): (Vec<_>, Vec<_>) =
         keys.map(|key| (key.to_owned(), Column::named(key))).unzip();
+    let api = api.for_counts();
     let scan = api.scan(move |index| {
         let (total, counts) = count(&index, filter, &columns, query.facets == Some(true));
         CountsByKey {
@@ -88,6 +89,7 @@ pub(crate) async fn suggestions(
     reader: ReadRequest,
 ) -> Result<Json<SuggestionList>, Problem> {
     let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
+    let api = api.for_counts();
     let scan = api.scan(move |index| SuggestionList {
         items: suggest(&index, &filter, query.text.as_deref().unwrap_or_default()),
         applied_index: index.applied_index,
