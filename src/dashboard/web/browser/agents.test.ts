@@ -1,6 +1,6 @@
 /** The list of agents: filters, live updates, bulk actions, hostile data, and a node that fails. */
 import { beforeAll, beforeEach, expect, it } from 'vitest'
-import { button, open, sees } from './chromium'
+import { button, open, press, sees } from './chromium'
 import { newTab } from './fixture'
 import { watchErrors } from './inspect'
 import { AmporaNode, until } from './node'
@@ -9,7 +9,7 @@ import { Relay } from './relay'
 let node: AmporaNode
 let relay: Relay
 beforeAll(async () => {
-  node = await AmporaNode.serve()
+  node = await AmporaNode.serve(['opamp.heartbeat_window_seconds=3600'])
   relay = await Relay.start(node.url)
   await node.simulate('web', 5, '--label=env=prod')
   await node.simulate('lab', 2, '--label=env=lab')
@@ -158,6 +158,29 @@ it('markup from an agent is shown as text, and a configuration of 5 MB in parts'
   await page.getByRole('link', { name: 'Configuration', exact: true }).click()
   await sees(page, /^Show more \(\d{4} kB left/)
   expect(errors).toEqual([])
+})
+
+it('a change of many agents needs their number', async () => {
+  const many = await node.simulate('many', 100, '--per-socket=50', '--label=env=many')
+  for (const [version, group] of [
+    [1, 'lower'],
+    [2, 'upper'],
+  ] as const) {
+    await node.call('PUT', '/configurations/many', { files: [{ body: `version: ${version}` }] })
+    const assignment = { pace: 'all-at-once', configuration: { name: 'many', version } }
+    await node.call('PUT', `/groups/${group}`, { selector: 'env=many', priority: version, ...assignment })
+    await node.hasAgents(100, `group=${group}, config=current`)
+  }
+  const page = await newTab(node)
+  await open(page, '/groups')
+  await press(page, /^Edit.* upper/, 'Delete…')
+  await page.getByLabel('Type 100 to confirm').fill('10')
+  expect(await button(page, 'Delete group').isDisabled()).toBe(true)
+  await page.getByLabel('Type 100 to confirm').fill('100')
+  await press(page, 'Delete group')
+  await node.hasAgents(100, 'group=lower, config=current')
+  await many.stop()
+  await node.call('DELETE', '/groups/lower')
 })
 
 it('1 000 groups are shown in parts and found by name', async () => {

@@ -15,7 +15,11 @@ const SUPERVISOR = join(TARGET, 'interop/bin/opampsupervisor')
 
 let node: AmporaNode
 beforeAll(async () => {
-  node = await AmporaNode.serve(['opamp.auth=token', 'rollout.quarantine_failures=1'])
+  node = await AmporaNode.serve([
+    'opamp.auth=token',
+    'rollout.quarantine_failures=1',
+    'rollout.confirm_timeout_seconds=600',
+  ])
 })
 
 const listeningOn = (port: number) => ({

@@ -109,10 +109,14 @@ export class AmporaNode {
     return node
   }
 
-  /** Calls the REST API as an administrator. */
+  /** Calls the REST API as an administrator. A call that a busy node refuses is repeated. */
   async call(method: string, path: string, body?: object) {
     const headers = { Authorization: `Bearer ${this.token}`, 'Content-Type': 'application/json' }
-    const response = await fetch(`${this.url}/api/v1${path}`, { method, headers, body: JSON.stringify(body) })
+    const response = await until(`${method} ${path}`, async () => {
+      const answer = await fetch(`${this.url}/api/v1${path}`, { method, headers, body: JSON.stringify(body) })
+      if (![429, 503].includes(answer.status)) return answer
+      await answer.body?.cancel()
+    })
     if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`)
     return response.status === 204 ? undefined : response.json()
   }

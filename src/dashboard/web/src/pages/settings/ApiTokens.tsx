@@ -60,6 +60,7 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
         <th>Role</th>
         <th>Created</th>
         <th>Expires</th>
+        <th>Browser sessions</th>
         <th>
           <span className="unseen">Actions</span>
         </th>
@@ -79,6 +80,7 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
           <td className="quiet">
             <Expiry at={token.expires_at} />
           </td>
+          <td className="quiet">{token.browser_sessions || 'None'}</td>
           <td className={classes.actions}>
             <RoleButton
               needs="admin"
