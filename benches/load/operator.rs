@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, host, version};
+use super::process::POOL_IDLE;
 
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -44,6 +45,7 @@ impl Operator {
         Ok(Self {
             client: Client::builder()
                 .no_proxy()
+                .pool_idle_timeout(POOL_IDLE)
                 .timeout(Duration::from_secs(15))
                 .build()?,
             token: serde_json::from_value(created["token"].clone())?,

@@ -16,7 +16,10 @@ use url::Url;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Time limit for the start of a server.
-const START: Duration = Duration::from_secs(20);
+const START: Duration = Duration::from_secs(60);
+
+/// How long an idle connection is reused. A node closes it after ten seconds.
+pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
 
 /// A server that runs until it is dropped.
 pub(crate) struct Server {
@@ -62,25 +65,30 @@ impl Server {
         if !set.iter().any(|key| key.starts_with("opamp.listen=")) {
             command.arg("--set").arg("opamp.listen=127.0.0.1:0");
         }
-        let child = command
+        let mut child = command
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
         let node = tokio::time::timeout(START, async {
             loop {
                 if let Ok(text) = tokio::fs::read_to_string(&file).await {
-                    return text;
+                    return Ok(text);
+                }
+                if let Some(status) = child.try_wait()? {
+                    bail!("the server ended with {status}");
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
-        let node: Value = serde_json::from_str(&node.await.context("the server did not start")?)?;
+        let node: Value = serde_json::from_str(&node.await.context("the server did not start")??)?;
         let address = |key: &str| node[key].as_str().unwrap_or_default().to_owned();
         let token = tokio::fs::read_to_string(data.path().join("admin.token")).await?;
         let admin = format!("http://{}", address("admin_address"));
         Ok(Self {
             child,
-            client: reqwest::Client::new(),
+            client: reqwest::Client::builder()
+                .pool_idle_timeout(POOL_IDLE)
+                .build()?,
             agents: Url::parse(&format!("ws://{}/v1/opamp", address("opamp_address")))?,
             admin: Some((admin, token.trim().to_owned())),
             data: Some(data),

@@ -120,6 +120,7 @@ impl PeerHandler for FakeMember {
 
 #[test]
 fn a_rejected_node_ends_with_the_reason() {
+    let _guard = crate::peer::node::LISTENER_LOCK.blocking_lock();
     let mut all = Cluster::of_one();
     let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
     let mut token = DecodedJoinToken {

@@ -87,13 +87,17 @@ mod nightly {
             .unwrap();
             agents(all.node(2), "--count 205 --seed 2")
         });
-        assert_eq!(item(&all.get(1, "/capacity"), "files")["node_id"], 2);
+        wait_for(&all, 1, "/capacity", |body| {
+            item(body, "files")["node_id"] == 2
+        });
         drop(many);
         reaches(&mut all, &["log"], 1.0, |all| {
             all.kill(2);
             (0..1000).for_each(|_| all.put(1, "again"));
         });
-        assert_eq!(all.get(1, "/capacity")["incomplete"][0]["node_id"], 2);
+        wait_for(&all, 1, "/capacity", |body| {
+            body["incomplete"][0]["node_id"] == 2
+        });
     }
 
     #[test]

@@ -151,6 +151,11 @@ mod nightly {
         page.run(&home, &["edge@2"]);
         page.run(&home, &[]);
         all_run(&good);
+        wait_for(&all, 1, "/rollouts?state=open", |open| {
+            open["items"][0].is_null()
+                || open["items"][0]["counts"]["confirmed"] == 30
+                    && open["items"][0]["state"] == "running"
+        });
         page.run(&home, &["edge@1"]);
         fs::write(home.join("corrected.yaml"), file("debug")).unwrap();
         page.run(&home, &["+exporters: {nop", "edge@3"]);

@@ -15,7 +15,12 @@ fn request(changes: &Value) -> Value {
 
 #[test]
 fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
-    let (eu, mut us) = (Cluster::of_one(), Cluster::of_one());
+    // The scripted agents answer no pings while the test makes other calls.
+    let eu = Cluster::one_with(&[
+        "opamp.ping_interval_seconds=3600",
+        "opamp.heartbeat_window_seconds=3600",
+    ]);
+    let mut us = Cluster::of_one();
     connect(
         &eu,
         "eu",

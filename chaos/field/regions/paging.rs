@@ -111,7 +111,11 @@ async fn p95(reader: &Region, path: &str) -> anyhow::Result<Duration> {
         let began = Stopwatch::now();
         let page = reader.get(path).await;
         times.push(began.elapsed());
-        ensure!(!items(&page, "items").is_empty(), "{path}: {page}");
+        let is_complete = items(&page, "incomplete").is_empty();
+        ensure!(
+            is_complete && !items(&page, "items").is_empty(),
+            "{path}: {page}"
+        );
     }
     times.sort();
     Ok(times[SAMPLES * 95 / 100 - 1])
