@@ -18,9 +18,9 @@ const QUERIES: u64 = 500;
 /// Number of items or agents on a page.
 const LIMIT: u16 = 100;
 
-/// Returns a fixed pseudorandom sequence, so that all runs make the same queries.
-fn pseudorandom(at: u64) -> u64 {
-    at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20
+/// Returns an element of a fixed pseudorandom sequence, so that all runs make the same queries.
+fn pseudorandom(number: u64) -> u64 {
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20
 }
 
 fn percentiles(mut times: Vec<Duration>) -> Value {
@@ -34,12 +34,12 @@ fn percentiles(mut times: Vec<Duration>) -> Value {
 async fn page(
     connection: &mut PooledConnection,
     arguments: &Arguments,
-    at: u64,
+    number: u64,
     kinds: &[EventKind],
     until_ms: Option<u64>,
 ) -> anyhow::Result<Duration> {
     let query = Query {
-        agent: crowd::agent(pseudorandom(at) % arguments.agents),
+        agent: crowd::agent(pseudorandom(number) % arguments.agents),
         since_ms: None,
         until_ms,
         kinds: kinds.to_vec(),
@@ -61,17 +61,18 @@ pub(crate) async fn query_pages(
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {
     let now_ms = now_ms()?;
-    let past = |at: u64| now_ms - pseudorandom(at + 7) % (arguments.days * DAY_MS - 3_600_000);
+    let past =
+        |number: u64| now_ms - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
-    for at in 0..QUERIES {
-        times[0].push(page(connection, arguments, at, &[], None).await?);
+    for number in 0..QUERIES {
+        times[0].push(page(connection, arguments, number, &[], None).await?);
         let kind = [EventKind::Description];
-        times[1].push(page(connection, arguments, at + QUERIES, &kind, None).await?);
-        let until = Some(past(at));
-        times[2].push(page(connection, arguments, at + 2 * QUERIES, &[], until).await?);
-        let after = crowd::agent(pseudorandom(at) % arguments.agents);
+        times[1].push(page(connection, arguments, number + QUERIES, &kind, None).await?);
+        let until = Some(past(number));
+        times[2].push(page(connection, arguments, number + 2 * QUERIES, &[], until).await?);
+        let after = crowd::agent(pseudorandom(number) % arguments.agents);
         let started = start();
-        fleet_at(connection, past(at), Some(after), LIMIT).await?;
+        fleet_at(connection, past(number), Some(after), LIMIT).await?;
         times[3].push(started.elapsed());
     }
     let started = start();
@@ -84,10 +85,10 @@ pub(crate) async fn query_pages(
             break;
         }
     }
-    let whole = started.elapsed().as_secs_f64();
+    let whole_fleet_seconds = started.elapsed().as_secs_f64();
     let [newest, kind, past, fleet] = times.map(percentiles);
     Ok(json!({
         "newest_page": newest, "page_of_a_kind": kind, "past_page": past, "fleet_page": fleet,
-        "whole_fleet": {"agents": agents, "seconds": (whole * 100.0).round() / 100.0},
+        "whole_fleet": {"agents": agents, "seconds": (whole_fleet_seconds * 100.0).round() / 100.0},
     }))
 }

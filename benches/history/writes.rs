@@ -20,12 +20,13 @@ use uuid::Uuid;
 
 use crate::{Arguments, crowd, now_ms, start};
 
-/// Events in a batch, and batches before each write of the latest states, as in the export.
+/// Number of events in a batch, as in the export.
 const BATCH: u64 = 10_000;
+/// Number of batches between two writes of the latest states, as in the export.
 const BATCHES: u64 = 8;
 
 /// Number of single inserts in a round.
-const SINGLE: u64 = 2_000;
+const SINGLE_INSERTS: u64 = 2_000;
 
 /// Retention in days.
 const KEPT_DAYS: u64 = 30;
@@ -187,7 +188,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 /// Runs all three ways in turns. The first round is not counted.
 pub(crate) async fn compare(
     connection: &mut PooledConnection,
-    raw: &Client,
+    client: &Client,
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {
     let mut rates = [const { Vec::new() }; 4];
@@ -196,14 +197,14 @@ pub(crate) async fn compare(
         let events = round_events(arguments.agents, from)?;
         let count = events.len() as u64;
         let (events_took, took) = export(connection, stream(1), &events, from).await?;
-        let copied = copy(raw, stream(2), &events).await?;
-        let few = &events[..usize::try_from(SINGLE)?];
-        let inserted = insert_one_by_one(raw, stream(3), few).await?;
+        let copied = copy(client, stream(2), &events).await?;
+        let few = &events[..usize::try_from(SINGLE_INSERTS)?];
+        let inserted = insert_one_by_one(client, stream(3), few).await?;
         if round > 0 {
             rates[0].push(per_second(count, took));
             rates[1].push(per_second(count, events_took));
             rates[2].push(per_second(count, copied));
-            rates[3].push(per_second(SINGLE, inserted));
+            rates[3].push(per_second(SINGLE_INSERTS, inserted));
         }
     }
     let [export, events, copy, single] = rates.map(median);

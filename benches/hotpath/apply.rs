@@ -162,10 +162,10 @@ fn first_report(agent: u64) -> SessionOp {
 
 /// Returns a report in which the health of an agent differs from its previous report.
 fn report(number: u64, position: u64) -> SessionOp {
-    let turn = number * Reports::PER_BATCH + position;
-    let healthy = (turn / AGENTS).is_multiple_of(2);
+    let sequence = number * Reports::PER_BATCH + position;
+    let healthy = (sequence / AGENTS).is_multiple_of(2);
     SessionOp::Report {
-        uid: uid(turn * STRIDE % AGENTS),
+        uid: uid(sequence * STRIDE % AGENTS),
         update: Box::new(AgentUpdate {
             health: Some(Health {
                 healthy,

@@ -55,7 +55,7 @@ impl Assign {
         .await?;
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
-        let known = self.known(&server, started_us).await?;
+        let known_after = self.wait_until_known(&server, started_us).await?;
         tokio::time::sleep(Duration::from_secs(15)).await;
         let (idle_bytes, start_cpu) = (server.memory()?, server.cpu_seconds()?);
         let mut body = "receivers: {nop: }\n".to_owned();
@@ -69,43 +69,43 @@ impl Assign {
         let body = Some(("application/json", group.to_string()));
         let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
         server.request(Method::PUT, "/groups/all", body).await?;
-        let answered = SystemClock.elapsed(began_us);
-        let all = u64::try_from(self.agents)?;
+        let answered_after = SystemClock.elapsed(began_us);
+        let agent_count = u64::try_from(self.agents)?;
         let all_offered = async {
-            while fleet.summary().offers_applied < all {
+            while fleet.summary().offers_applied < agent_count {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
         tokio::time::timeout(DEADLINE, all_offered).await?;
         let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
-        let settled = self.settled(&server, began_us).await?;
+        let applied_after = self.wait_until_applied(&server, began_us).await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
         let peak_bytes = server.peak_memory()?;
         let dropped = server.metric(DROPPED).await?;
         let summary = fleet.stop().await;
         ensure!(
-            summary.offers_applied == all,
+            summary.offers_applied == agent_count,
             "an agent was offered the configuration twice"
         );
         Ok(json!({
             "agents": self.agents,
             "empty_bytes": empty_bytes,
-            "all_known_ms": known.as_millis(),
+            "all_known_ms": known_after.as_millis(),
             "start_processor_seconds": start_cpu,
             "idle_bytes": idle_bytes,
             "peak_bytes": peak_bytes,
             "history_events_dropped": dropped,
             "configuration_bytes": self.bytes,
-            "assignment_answered_ms": answered.as_millis(),
+            "assignment_answered_ms": answered_after.as_millis(),
             "last_offer_ms": offered_us / 1000,
-            "all_shown_applied_ms": settled.as_millis(),
+            "all_shown_applied_ms": applied_after.as_millis(),
             "processor_seconds": cpu_used,
             "connections_lost": summary.connections_lost,
         }))
     }
 
     /// Waits until all agents are in the fleet.
-    async fn known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
+    async fn wait_until_known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
         while server.metric(GRANTED).await? < self.agents as f64 {
             ensure!(
                 SystemClock.elapsed(began_us) < DEADLINE,
@@ -117,7 +117,7 @@ impl Assign {
     }
 
     /// Waits until the fleet shows the configuration as applied on all agents.
-    async fn settled(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
+    async fn wait_until_applied(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
         let settled = async {
             loop {
                 let group = server.request(Method::GET, "/groups/all", None).await?;

@@ -18,7 +18,7 @@ use super::process::Server;
 pub(crate) const ACCEPT_RATE: u32 = 2_000;
 
 /// Time limit for a condition.
-const WITHIN: Duration = Duration::from_secs(120);
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// The running nodes, by the slot that determines their address.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(crate) fn host(slot: u8) -> String {
     format!("127.0.77.{}", slot + 1)
 }
 
-/// Starts idle agents. They are spread evenly over the slots, and so are those of a node that stops.
+/// Starts idle agents. They are spread evenly over the slots, also after a node stops.
 pub(crate) async fn start_agents(
     agents: usize,
     slots: Range<u8>,
@@ -70,7 +70,7 @@ impl Cluster {
         for slot in 1..size {
             cluster.join(slot, program).await?;
         }
-        cluster.wait_until_whole(0).await?;
+        cluster.wait_until_healthy(0).await?;
         Ok(cluster)
     }
 
@@ -82,14 +82,16 @@ impl Cluster {
         token: Option<&str>,
     ) -> anyhow::Result<()> {
         let listeners = [("opamp", 4320), ("admin", 4321), ("peer", 4322)];
-        let mut set = listeners
+        let mut settings = listeners
             .map(|(name, port)| format!("{name}.listen={}:{port}", host(slot)))
             .to_vec();
-        set.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
-        set.extend(token.map(|token| format!("cluster.join={token}")));
-        let set: Vec<&str> = set.iter().map(String::as_str).collect();
-        self.nodes
-            .insert(slot, Server::of(program, data, None, &set).await?);
+        settings.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
+        settings.extend(token.map(|token| format!("cluster.join={token}")));
+        let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+        self.nodes.insert(
+            slot,
+            Server::with_program(program, data, None, &settings).await?,
+        );
         Ok(())
     }
 
@@ -139,13 +141,13 @@ impl Cluster {
             }
             Ok(())
         };
-        tokio::time::timeout(WITHIN, wait)
+        tokio::time::timeout(WAIT_LIMIT, wait)
             .await
             .with_context(|| format!("waiting for {path}"))?
     }
 
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.
-    pub(crate) async fn wait_until_whole(&self, agents: usize) -> anyhow::Result<()> {
+    pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
         self.wait_for("/summary", |summary| summary["agents"]["healthy"] == agents)
             .await?;
         self.wait_for("/cluster", |view| {

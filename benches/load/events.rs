@@ -66,24 +66,29 @@ impl EventLoad {
     async fn measure(&self, writer: &Server, reader: &Server) -> anyhow::Result<Value> {
         let uids = self.uids(reader).await?;
         let memory = reader.memory()?;
-        let mut others = JoinSet::new();
+        let mut other_subscribers = JoinSet::new();
         for _ in 1..self.subscribers {
             let mut stream = reader.subscribe("agent.changed").await?;
-            others.spawn(async move { while let Ok(Some(_)) = stream.chunk().await {} });
+            other_subscribers.spawn(async move { while let Ok(Some(_)) = stream.chunk().await {} });
         }
-        let timed = reader.subscribe("agent.changed").await?;
+        let timed_stream = reader.subscribe("agent.changed").await?;
         reader.reset_peak_memory()?;
         let before = (
             reader.cpu_seconds()?,
             reader.metric(DELIVERED).await?,
             SystemClock.micros(),
         );
-        let (sent, received) =
-            tokio::try_join!(self.change(writer, &uids), arrivals(timed, uids.len()))?;
+        let (sent, received) = tokio::try_join!(
+            self.change(writer, &uids),
+            read_arrival_times(timed_stream, uids.len())
+        )?;
         let seconds = (SystemClock.micros() - before.2) as f64 / 1e6;
         let delivered = reader.metric(DELIVERED).await? - before.1;
         let cpu_used = reader.cpu_seconds()? - before.0;
-        ensure!(others.try_join_next().is_none(), "a stream has ended");
+        ensure!(
+            other_subscribers.try_join_next().is_none(),
+            "a stream has ended"
+        );
         let delays = sent
             .iter()
             .map(|(uid, at)| received.get(*uid)?.checked_sub(*at));
@@ -166,7 +171,10 @@ impl EventLoad {
 }
 
 /// Reads events of `count` agents. Returns the time at which the first event of each arrived.
-async fn arrivals(mut stream: Response, count: usize) -> anyhow::Result<BTreeMap<String, u64>> {
+async fn read_arrival_times(
+    mut stream: Response,
+    count: usize,
+) -> anyhow::Result<BTreeMap<String, u64>> {
     let (mut times, mut buffer) = (BTreeMap::new(), Vec::new());
     while times.len() < count {
         buffer.extend(stream.chunk().await?.context("the stream has ended")?);

@@ -1,5 +1,4 @@
-//! Measures the cost of agent pages, previews and writes in small and large fleets, and the memory of an agent
-//! record.
+//! Measures how the latency of API requests and the memory of a node grow with the number of agents.
 //!
 //! The agents are written as rows into the data directory of a stopped node, which then starts with them. To the
 //! node, they are known agents that are not connected.
@@ -36,31 +35,32 @@ pub(crate) struct FleetSizes {
 
 /// The results for one fleet.
 struct FleetCost {
+    /// Resident memory of the node, in bytes.
     memory: u64,
-    /// Memory of the fleet alone.
+    /// Memory of the `Fleet` value alone, measured in a separate process.
     fleet_bytes: u64,
     /// Name of each request, with its median, 95th and 99th percentile in microseconds.
-    times: Vec<(&'static str, [u64; 3])>,
+    latencies: Vec<(&'static str, [u64; 3])>,
 }
 
 impl FleetSizes {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut costs = Vec::new();
         for agents in &self.agents {
-            costs.push((*agents, self.cost(*agents).await?));
+            costs.push((*agents, self.measure_fleet(*agents).await?));
         }
         let (base_agents, base) = costs.first().context("at least one size is required")?;
         let fleets = costs.iter().map(|(agents, cost)| {
-            let times = cost.times.iter().zip(&base.times);
-            let requests = times.map(|((name, [median, p95, p99]), (_, [_, _, base]))| {
-                let ratio = *p99 as f64 / (*base).max(1) as f64;
+            let latencies = cost.latencies.iter().zip(&base.latencies);
+            let requests = latencies.map(|((name, [median, p95, p99]), (_, [_, _, base_p99]))| {
+                let ratio = *p99 as f64 / (*base_p99).max(1) as f64;
                 let value =
                     json!({"median_us": median, "p95_us": p95, "p99_us": p99, "p99_ratio": ratio});
                 ((*name).to_owned(), value)
             });
             let extra_agents = agents.saturating_sub(*base_agents);
-            let per_agent = |bytes: u64, base: u64| {
-                (extra_agents > 0).then(|| bytes.saturating_sub(base) / extra_agents as u64)
+            let per_agent = |bytes: u64, base_bytes: u64| {
+                (extra_agents > 0).then(|| bytes.saturating_sub(base_bytes) / extra_agents as u64)
             };
             json!({
                 "agents": agents,
@@ -73,37 +73,45 @@ impl FleetSizes {
         Ok(json!({"fleets": fleets.collect::<Vec<_>>()}))
     }
 
-    async fn cost(&self, agents: usize) -> anyhow::Result<FleetCost> {
+    /// Starts a node with this number of agents and times every request against it.
+    async fn measure_fleet(&self, agents: usize) -> anyhow::Result<FleetCost> {
         let server = Server::ampora(None, &[]).await?;
-        prepare(&server).await?;
+        create_groups(&server).await?;
         let data = server.stop().await?;
         let fleet_bytes = fill_in_subprocess(data.path(), agents).await?;
-        let server = Server::on(data, None, &[]).await?;
+        let server = Server::with_data(data, None, &[]).await?;
         // The first list waits for the index of agents.
-        let first_page = server.request(Method::GET, SORTED, None).await?;
+        let first_page = server.request(Method::GET, SORTED_PAGE, None).await?;
         let memory = server.memory()?;
         let mut requests = timed_requests();
-        requests.extend(DASHBOARD.map(|(name, path)| (name, Method::GET, path, None)));
-        let mut times = Vec::new();
+        requests.extend(DASHBOARD_REQUESTS.map(|(name, path)| (name, Method::GET, path, None)));
+        let mut latencies = Vec::new();
         for (name, method, path, body) in &requests {
-            let percentiles = self.time(&server, method, path, body.as_ref()).await?;
-            times.push((*name, percentiles));
+            let percentiles = self
+                .time_request(&server, method, path, body.as_ref())
+                .await?;
+            latencies.push((*name, percentiles));
         }
         if let Some(token) = first_page["continue"].as_str() {
-            let path = format!("{SORTED}&continue={token}");
-            times.push((
+            let path = format!("{SORTED_PAGE}&continue={token}");
+            latencies.push((
                 "next_sorted_page",
-                self.time(&server, &Method::GET, &path, None).await?,
+                self.time_request(&server, &Method::GET, &path, None)
+                    .await?,
             ));
         }
         Ok(FleetCost {
             memory,
             fleet_bytes,
-            times,
+            latencies,
         })
     }
 
-    async fn time(
+    /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
+    ///
+    /// The placeholders `{turn}` and `"turn"` become the number of the iteration, so that requests differ. `{uid}`
+    /// becomes the UID of an existing agent.
+    async fn time_request(
         &self,
         server: &Server,
         method: &Method,
@@ -111,12 +119,12 @@ impl FleetSizes {
         body: Option<&Value>,
     ) -> anyhow::Result<[u64; 3]> {
         let mut latencies_us = Vec::new();
-        for turn in 0..self.requests {
-            let path = path.replace("{turn}", &turn.to_string());
-            let path = path.replace("{uid}", &record(7).uid.to_string());
+        for iteration in 0..self.requests {
+            let path = path.replace("{turn}", &iteration.to_string());
+            let path = path.replace("{uid}", &agent_record(7).uid.to_string());
             let body = body.map(|body| {
-                let text = body.to_string().replace("\"turn\"", &turn.to_string());
-                text.replace("{turn}", &turn.to_string())
+                let text = body.to_string().replace("\"turn\"", &iteration.to_string());
+                text.replace("{turn}", &iteration.to_string())
             });
             let began = SystemClock.micros();
             server
@@ -130,15 +138,15 @@ impl FleetSizes {
             latencies_us.push(SystemClock.micros().saturating_sub(began));
         }
         latencies_us.sort_unstable();
-        let at =
+        let percentile =
             |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
-        let micros = |percent| at(percent).copied().unwrap_or_default();
+        let micros = |percent| percentile(percent).copied().unwrap_or_default();
         Ok([50, 95, 99].map(micros))
     }
 }
 
 /// Creates ten groups by team, and a configuration for the first of them.
-async fn prepare(server: &Server) -> anyhow::Result<()> {
+async fn create_groups(server: &Server) -> anyhow::Result<()> {
     let yaml = Some(("text/yaml", "receivers: {}\n".to_owned()));
     server
         .request(Method::POST, "/configurations/edge/versions", yaml)
@@ -157,11 +165,12 @@ async fn prepare(server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-const SORTED: &str = "/agents?fields=row&labels=env,team&sort=name";
+/// The first page of agents, sorted by name.
+const SORTED_PAGE: &str = "/agents?fields=row&labels=env,team&sort=name";
 
-/// The requests of the dashboard.
-const DASHBOARD: [(&str, &str); 9] = [
-    ("sort_by_name", SORTED),
+/// The names and paths of the requests that the dashboard sends.
+const DASHBOARD_REQUESTS: [(&str, &str); 9] = [
+    ("sort_by_name", SORTED_PAGE),
     ("sort_by_state", "/agents?fields=row&sort=state"),
     (
         "filter_and_sort_by_label",
@@ -181,9 +190,10 @@ const DASHBOARD: [(&str, &str); 9] = [
     ("groups", "/groups"),
 ];
 
+/// A request's name in the results, its method, its path and its body.
 type TimedRequest = (&'static str, Method, &'static str, Option<Value>);
 
-/// Returns the requests to measure. The selectors match one of two hundred agents.
+/// Returns the requests to measure. The selectors match one agent in a hundred.
 fn timed_requests() -> Vec<TimedRequest> {
     vec![
         (
@@ -242,29 +252,30 @@ pub(crate) struct Fill {
 impl Fill {
     pub(crate) fn run(&self) -> anyhow::Result<Value> {
         let fleet_bytes = fleet_memory(self.agents)?;
-        fill(&self.path, self.agents)?;
+        write_agents(&self.path, self.agents)?;
         Ok(json!({"fleet_bytes": fleet_bytes}))
     }
 }
 
 /// Returns the memory that a fleet with this number of agents takes.
 fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
-    let before = process::resident(std::process::id())?;
-    let mut texts = StringInterner::default();
+    let before = process::resident_bytes(std::process::id())?;
+    let mut interner = StringInterner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
-        let mut record = record(n as u128);
-        texts.share_record(&mut record);
+        let mut record = agent_record(n as u128);
+        interner.share_record(&mut record);
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     });
     let fleet = Fleet::load(std::iter::once((RowKey::Meta, meta)).chain(records))?;
-    let after = process::resident(std::process::id())?;
+    let after = process::resident_bytes(std::process::id())?;
     drop(fleet);
     Ok(after.saturating_sub(before))
 }
 
-/// Fills the directory in a process of its own, because the threads of a store hold its lock for some time after it
-/// is dropped.
+/// Writes agents into a data directory. Returns the memory that a fleet of this size takes.
+///
+/// This runs in a subprocess, because the threads of a store hold its lock for some time after the store is dropped.
 async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
     command.arg("fill").arg(path).arg(agents.to_string());
@@ -280,35 +291,36 @@ async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
         .context("the result has no size")
 }
 
-/// Writes agents as rows.
-fn fill(path: &Path, agents: usize) -> anyhow::Result<()> {
+/// Adds rows for this number of agents to the store at `path`.
+fn write_agents(path: &Path, agents: usize) -> anyhow::Result<()> {
     let store = Store::open(path, &StoreOptions::default())?;
     let rows = store.rows();
     let loaded = rows.load()?;
-    let mut all = loaded.rows;
-    let mut parts = Vec::new();
-    for (key, row) in &all {
+    let mut all_rows = loaded.rows;
+    // `install` replaces all rows, so the body parts, which `load` omits, must be read and included.
+    let mut body_parts = Vec::new();
+    for (key, row) in &all_rows {
         if let (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) = (key, row) {
             for part in 0..meta.parts {
                 let key = RowKey::BodyPart(*hash, part);
-                parts.extend(rows.read(&key)?.map(|row| (key, row)));
+                body_parts.extend(rows.read(&key)?.map(|row| (key, row)));
             }
         }
     }
-    all.extend(parts);
-    all.extend((0..agents).map(|n| {
-        let record = record(n as u128);
+    all_rows.extend(body_parts);
+    all_rows.extend((0..agents).map(|n| {
+        let record = agent_record(n as u128);
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     }));
-    rows.install(&loaded.state, &all)?;
+    rows.install(&loaded.state, &all_rows)?;
     Ok(())
 }
 
 /// Returns a typical collector: eleven attributes, health, an applied configuration and an effective configuration.
-fn record(n: u128) -> AgentRecord {
+fn agent_record(n: u128) -> AgentRecord {
     // spread over the whole range of UIDs, like random ones
     let uid = InstanceUid::from_u128(n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835));
-    let texts = [
+    let attributes = [
         ("env", format!("e{}", n % 4)),
         ("host.arch", "amd64".to_owned()),
         ("host.id", format!("{:032x}", n.wrapping_mul(0x2545_f491))),
@@ -321,7 +333,7 @@ fn record(n: u128) -> AgentRecord {
         ("service.version", "0.149.0".to_owned()),
         ("team", format!("t{}", n % 50)),
     ];
-    let labels = texts.into_iter().map(|(key, value)| Label {
+    let labels = attributes.into_iter().map(|(key, value)| Label {
         key: key.into(),
         value: value.into(),
         scalar: true,

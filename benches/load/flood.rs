@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 const SOCKETS_PER_SOURCE: usize = 4_000;
 
 /// Interval between the bytes of a slow client.
-const DRIP: Duration = Duration::from_secs(1);
+const DRIP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The behaviour of a client.
 #[derive(Clone, Copy, Debug)]
@@ -133,16 +133,16 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
             stream.write_all(UPGRADE.as_bytes()).await?;
             let first = frame(0x02, &[0; 1_000]);
             let more = frame(0x00, &[0; 1_000]).repeat(64);
-            endless(stream, &first, &more).await
+            send_endlessly(stream, &first, &more).await
         }
         FloodKind::EmptyFragments => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             let more = frame(0x00, &[]).repeat(1_000);
-            endless(stream, &frame(0x02, &[]), &more).await
+            send_endlessly(stream, &frame(0x02, &[]), &more).await
         }
         FloodKind::Unread => {
             let request = "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n".repeat(100);
-            endless(stream, b"", request.as_bytes()).await
+            send_endlessly(stream, b"", request.as_bytes()).await
         }
         FloodKind::Malformed => {
             stream.write_all(UPGRADE.as_bytes()).await?;
@@ -166,13 +166,13 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
 async fn drip(mut stream: TcpStream, head: &[u8], chunk: &[u8]) -> std::io::Result<()> {
     stream.write_all(head).await?;
     loop {
-        tokio::time::sleep(DRIP).await;
+        tokio::time::sleep(DRIP_INTERVAL).await;
         stream.write_all(chunk).await?;
     }
 }
 
 /// Sends `first`, then `more` as fast as possible, and never reads.
-async fn endless(mut stream: TcpStream, first: &[u8], more: &[u8]) -> std::io::Result<()> {
+async fn send_endlessly(mut stream: TcpStream, first: &[u8], more: &[u8]) -> std::io::Result<()> {
     stream.write_all(first).await?;
     loop {
         stream.write_all(more).await?;

@@ -41,7 +41,7 @@ impl ClusterSizes {
     async fn measure(&self, size: u8) -> anyhow::Result<Value> {
         let cluster = Cluster::of(&self.program, size).await?;
         let fleet = start_agents(self.agents, 0..size).await?;
-        let connect = phase(&cluster, cluster.wait_until_whole(self.agents)).await?;
+        let connect = phase(&cluster, cluster.wait_until_healthy(self.agents)).await?;
         let idle = phase(&cluster, async {
             tokio::time::sleep(IDLE).await;
             Ok(())

@@ -33,7 +33,7 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Creates a token, because that of a node ends with the node.
+    /// Creates an operator with a token of its own, because a node's admin token ends with the node.
     pub(crate) async fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let created = cluster
             .send(
@@ -90,11 +90,11 @@ impl Operator {
         body: Option<Value>,
     ) -> reqwest::Result<Value> {
         self.seen.requests += 1;
-        let (turn, key) = (self.seen.requests, self.seen.writes);
-        let attempt = async |turn: usize| {
+        let (member_index, key) = (self.seen.requests, self.seen.writes);
+        let attempt = async |member_index: usize| {
             let url = format!(
                 "http://{}:4321/api/v1{path}",
-                host(members[turn % members.len()])
+                host(members[member_index % members.len()])
             );
             let request = match &body {
                 Some(body) => self
@@ -112,12 +112,12 @@ impl Operator {
                 .json()
                 .await
         };
-        let first: reqwest::Result<Value> = attempt(turn).await;
+        let first: reqwest::Result<Value> = attempt(member_index).await;
         let Err(error) = &first else { return first };
         self.seen.retries += 1;
         if error.is_status() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        attempt(turn + 1).await
+        attempt(member_index + 1).await
     }
 }

@@ -16,7 +16,7 @@ use url::Url;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Time limit for the start of a server.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long an idle connection is reused. A node closes it after ten seconds.
 pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
@@ -35,21 +35,25 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts Ampora with an empty data directory, limited to one processor if `core` is given.
-    pub(crate) async fn ampora(core: Option<u32>, set: &[&str]) -> anyhow::Result<Self> {
-        Self::on(tempfile::tempdir()?, core, set).await
+    pub(crate) async fn ampora(core: Option<u32>, settings: &[&str]) -> anyhow::Result<Self> {
+        Self::with_data(tempfile::tempdir()?, core, settings).await
     }
 
     /// Starts Ampora with an existing data directory.
-    pub(crate) async fn on(data: TempDir, core: Option<u32>, set: &[&str]) -> anyhow::Result<Self> {
-        Self::of(&super::sibling_program("ampora")?, data, core, set).await
+    pub(crate) async fn with_data(
+        data: TempDir,
+        core: Option<u32>,
+        settings: &[&str],
+    ) -> anyhow::Result<Self> {
+        Self::with_program(&super::sibling_program("ampora")?, data, core, settings).await
     }
 
-    /// Like [`Self::on`], with any build of Ampora.
-    pub(crate) async fn of(
+    /// Like [`Self::with_data`], with any build of Ampora.
+    pub(crate) async fn with_program(
         program: &Path,
         data: TempDir,
         core: Option<u32>,
-        set: &[&str],
+        settings: &[&str],
     ) -> anyhow::Result<Self> {
         let file = data.path().join("node.json");
         // a killed process leaves this file behind
@@ -58,18 +62,18 @@ impl Server {
         command.arg("serve").arg("--data-dir").arg(data.path());
         for key in ["admin.listen=127.0.0.1:0", "log.level=warn"]
             .iter()
-            .chain(set)
+            .chain(settings)
         {
             command.arg("--set").arg(key);
         }
-        if !set.iter().any(|key| key.starts_with("opamp.listen=")) {
+        if !settings.iter().any(|key| key.starts_with("opamp.listen=")) {
             command.arg("--set").arg("opamp.listen=127.0.0.1:0");
         }
         let mut child = command
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        let node = tokio::time::timeout(START, async {
+        let node = tokio::time::timeout(START_TIMEOUT, async {
             loop {
                 if let Ok(text) = tokio::fs::read_to_string(&file).await {
                     return Ok(text);
@@ -95,14 +99,14 @@ impl Server {
         })
     }
 
-    /// Kills the server and starts it again at the same address for agents. If `lost` is true, it starts with an
+    /// Kills the server and starts it again at the same address for agents. If `lose_data` is true, it starts with an
     /// empty directory.
-    pub(crate) async fn kill_and_start(&mut self, lost: bool) -> anyhow::Result<()> {
+    pub(crate) async fn kill_and_start(&mut self, lose_data: bool) -> anyhow::Result<()> {
         self.child.kill().await?;
-        let kept = self.data.take().filter(|_| !lost);
+        let kept = self.data.take().filter(|_| !lose_data);
         let data = kept.map_or_else(tempfile::tempdir, Ok)?;
         let listen = format!("opamp.listen={}", self.agents_address()?);
-        *self = Self::on(data, None, &[&listen]).await?;
+        *self = Self::with_data(data, None, &[&listen]).await?;
         Ok(())
     }
 
@@ -136,7 +140,7 @@ impl Server {
             bail!("{} has no output", program.display());
         };
         let mut lines = BufReader::new(out).lines();
-        let address = tokio::time::timeout(START, lines.next_line()).await??;
+        let address = tokio::time::timeout(START_TIMEOUT, lines.next_line()).await??;
         let address = address.context("the server did not print its address")?;
         Ok(Self {
             child,
@@ -149,7 +153,7 @@ impl Server {
 
     /// Returns the resident memory in bytes.
     pub(crate) fn memory(&self) -> anyhow::Result<u64> {
-        resident(self.pid()?)
+        resident_bytes(self.pid()?)
     }
 
     /// Returns the peak of the resident memory since [`Self::reset_peak_memory`], in bytes.
@@ -229,7 +233,7 @@ impl Server {
 }
 
 /// Returns the resident memory of a process in bytes.
-pub(crate) fn resident(pid: u32) -> anyhow::Result<u64> {
+pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     status(pid, "VmRSS:")
 }
 

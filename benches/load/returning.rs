@@ -62,14 +62,14 @@ impl Returning {
         let began_us = SystemClock.micros();
         let cpu_before = server.cpu_seconds()?;
         let (mut asked, mut bytes) = (0.0, 0.0);
-        let (mut asked_most, mut bytes_most) = (0.0_f64, 0.0_f64);
+        let (mut asked_peak, mut bytes_peak) = (0.0_f64, 0.0_f64);
         let (mut all_back_ms, mut all_asked_ms) = (None, None);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         while all_asked_ms.is_none() && SystemClock.elapsed(began_us) < DEADLINE {
             tick.tick().await;
             let now = (server.metric(REQUESTED).await?, server.metric(BYTES).await?);
-            asked_most = asked_most.max(now.0 - asked);
-            bytes_most = bytes_most.max(now.1 - bytes);
+            asked_peak = asked_peak.max(now.0 - asked);
+            bytes_peak = bytes_peak.max(now.1 - bytes);
             (asked, bytes) = now;
             let elapsed = SystemClock.elapsed(began_us);
             if all_back_ms.is_none() && fleet.summary().sockets_connected == self.agents as u64 {
@@ -92,9 +92,9 @@ impl Returning {
             "all_back_ms": all_back_ms,
             "all_asked_ms": all_asked_ms,
             "asked": asked,
-            "asked_most_in_a_second": asked_most,
+            "asked_most_in_a_second": asked_peak,
             "full_state_bytes": bytes,
-            "full_state_bytes_most_in_a_second": bytes_most,
+            "full_state_bytes_most_in_a_second": bytes_peak,
             "deferred": deferred,
             "bytes_before_the_kill": before.0,
             "bytes_peak": peak,

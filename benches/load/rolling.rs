@@ -54,7 +54,7 @@ impl Upgrade {
             ] {
                 let data = cluster.stop(slot).await?;
                 cluster.start(slot, program, data, None).await?;
-                cluster.wait_until_whole(self.agents).await?;
+                cluster.wait_until_healthy(self.agents).await?;
             }
             finalized = cluster
                 .send(Method::POST, "/cluster/feature-level", json!({}))
@@ -106,7 +106,7 @@ impl Replace {
                 );
                 let member = format!("/cluster/members/{}", old + 1);
                 cluster.send(Method::DELETE, &member, Value::Null).await?;
-                cluster.wait_until_whole(self.agents).await?;
+                cluster.wait_until_healthy(self.agents).await?;
             }
             Ok(())
         })
@@ -121,7 +121,7 @@ async fn observe(
     change: impl AsyncFnOnce(&mut Cluster, &Cell<[u8; 3]>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Value> {
     let agents = fleet.summary().agents;
-    cluster.wait_until_whole(agents).await?;
+    cluster.wait_until_healthy(agents).await?;
     cluster.assign(agents).await?;
     let (mut operator, members) = (Operator::new(cluster).await?, Cell::new([0, 1, 2]));
     let (before, began_us, mut peak) = (fleet.summary(), SystemClock.micros(), 0);

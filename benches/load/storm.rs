@@ -26,7 +26,7 @@ pub(crate) struct Storm {
 }
 
 /// Time between the end of a flood and the last measurement of memory.
-const AFTER: Duration = Duration::from_secs(12);
+const COOLDOWN: Duration = Duration::from_secs(12);
 
 /// The metrics in the result.
 const COUNTERS: [(&str, &str); 8] = [
@@ -104,7 +104,7 @@ impl Storm {
             }
         }
         drop(flood);
-        tokio::time::sleep(AFTER).await;
+        tokio::time::sleep(COOLDOWN).await;
         let after = server.memory()?;
         fleet.stop().await;
         Ok(json!({

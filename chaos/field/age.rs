@@ -10,12 +10,12 @@ pub(crate) struct Ages(Vec<(f64, f64)>);
 
 impl Ages {
     /// Reads the histograms of these nodes.
-    pub(crate) async fn until_now(operator: &Operator, slots: &[u64]) -> Self {
-        let mut all = Self::default();
+    pub(crate) async fn read_from(operator: &Operator, slots: &[u64]) -> Self {
+        let mut total = Self::default();
         for slot in slots {
-            all.add(&operator.metrics(*slot).await);
+            total.add(&operator.metrics(*slot).await);
         }
-        all
+        total
     }
 
     fn add(&mut self, text: &str) {
@@ -28,7 +28,11 @@ impl Ages {
             let (Ok(bound), Ok(count)) = (bound.parse::<f64>(), count.parse::<f64>()) else {
                 continue;
             };
-            match self.0.iter_mut().find(|(known, _)| *known == bound) {
+            match self
+                .0
+                .iter_mut()
+                .find(|(bucket_bound, _)| *bucket_bound == bound)
+            {
                 Some((_, sum)) => *sum += count,
                 None => self.0.push((bound, count)),
             }
@@ -36,9 +40,12 @@ impl Ages {
     }
 
     /// Returns the difference to an earlier reading.
-    pub(crate) fn since(&self, then: &Self) -> Self {
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
         let before = |bound: f64| {
-            let same = then.0.iter().find(|(known, _)| *known == bound);
+            let same = earlier
+                .0
+                .iter()
+                .find(|(bucket_bound, _)| *bucket_bound == bound);
             same.map_or(0.0, |(_, count)| *count)
         };
         let counts = self

@@ -22,7 +22,7 @@ const PARALLEL_QUERIES: usize = 8;
 
 /// Time limit for the final state of a restart. The agent must confirm it within 120 s, and the queried node may be
 /// slightly behind.
-const ENDS_WITHIN: Duration = Duration::from_secs(180);
+const FINISH_WITHIN: Duration = Duration::from_secs(180);
 
 /// Agents that are selected in turn.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    fn take(&mut self, response: &ApiResponse) {
+    fn record(&mut self, response: &ApiResponse) {
         let text = |name: &str| response.body[name].as_str().unwrap_or_default().to_owned();
         if response.is_success() {
             self.accepted.push(text("id"));
@@ -138,11 +138,11 @@ async fn request(
         let (operator, uid) = (operator.clone(), targets.next());
         calls.spawn(async move { restart(&operator, slot, &uid).await });
         while let Some(Ok(response)) = calls.try_join_next() {
-            responses.take(&response);
+            responses.record(&response);
         }
     }
     while let Some(Ok(response)) = calls.join_next().await {
-        responses.take(&response);
+        responses.record(&response);
     }
     responses
 }
@@ -162,12 +162,13 @@ pub(crate) struct DispatchResults {
 }
 
 impl DispatchResults {
-    fn take(&mut self, dispatch: &Value) {
+    fn record(&mut self, dispatch: &Value) {
         let delivery = &dispatch["deliveries"][0];
         match delivery["state"].as_str().unwrap_or_default() {
             "succeeded" => {
                 self.succeeded += 1;
-                self.ended_ms.extend(between(delivery, "finished_at"));
+                self.ended_ms
+                    .extend(ms_since_queued(delivery, "finished_at"));
             }
             "failed" | "expired" | "cancelled" => {
                 let error = delivery["error"].as_str().unwrap_or("no error").to_owned();
@@ -177,12 +178,12 @@ impl DispatchResults {
         }
         let owner = delivery["owner_node"].as_u64().unwrap_or_default();
         let sent_ms = self.sent_ms.entry(owner).or_default();
-        sent_ms.extend(between(delivery, "sent_at"));
+        sent_ms.extend(ms_since_queued(delivery, "sent_at"));
     }
 
     /// Returns the sorted times from queued to marked as sent, in milliseconds, for agents that this node does not
     /// own.
-    pub(crate) fn sent_without(&self, slot: u64) -> Vec<i128> {
+    pub(crate) fn sent_ms_excluding(&self, slot: u64) -> Vec<i128> {
         let others = self.sent_ms.iter().filter(|(owner, _)| **owner != slot);
         let mut sent: Vec<i128> = others.flat_map(|(_, sent)| sent).copied().collect();
         sent.sort_unstable();
@@ -204,7 +205,7 @@ impl DispatchResults {
     }
 }
 
-fn between(delivery: &Value, end: &str) -> Option<i128> {
+fn ms_since_queued(delivery: &Value, end: &str) -> Option<i128> {
     let at = |name: &str| OffsetDateTime::parse(delivery[name].as_str()?, &Rfc3339).ok();
     let length = at(end)? - at("queued_at")?;
     Some(length.whole_milliseconds())
@@ -217,7 +218,7 @@ pub(crate) fn percentile(sorted: &[i128], percent: usize) -> i128 {
 }
 
 /// Waits until all these dispatches are finished and returns the results.
-pub(crate) async fn ends(operator: &Operator, slot: u64, ids: &[String]) -> DispatchResults {
+pub(crate) async fn results(operator: &Operator, slot: u64, ids: &[String]) -> DispatchResults {
     let began = Stopwatch::now();
     loop {
         let fetch = |id: &String| {
@@ -225,14 +226,14 @@ pub(crate) async fn ends(operator: &Operator, slot: u64, ids: &[String]) -> Disp
             async move { operator.get(slot, &path).await.body }
         };
         let fetches: Vec<_> = ids.iter().map(fetch).collect();
-        let mut ends = DispatchResults::default();
+        let mut results = DispatchResults::default();
         let mut found = stream::iter(fetches).buffer_unordered(PARALLEL_QUERIES);
         while let Some(dispatch) = found.next().await {
-            ends.take(&dispatch);
+            results.record(&dispatch);
         }
-        if ends.open == 0 || began.elapsed() > ENDS_WITHIN {
-            ends.ended_ms.sort_unstable();
-            return ends;
+        if results.open == 0 || began.elapsed() > FINISH_WITHIN {
+            results.ended_ms.sort_unstable();
+            return results;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -272,7 +273,7 @@ impl Totals {
         let began = Stopwatch::now();
         loop {
             let totals = Self::read(operator, slot).await.context("dispatches")?;
-            if totals.open == 0 || began.elapsed() > ENDS_WITHIN {
+            if totals.open == 0 || began.elapsed() > FINISH_WITHIN {
                 return Ok(totals);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;

@@ -1,7 +1,9 @@
 //! The test network: a namespace for each node and one for the agents and the operator, all connected to a bridge
 //! that can drop packets.
 //!
-//! It is created in namespaces that end with the process, so no cleanup is needed.
+//! A node is identified by its *slot*, a number that determines its namespace and its address.
+//!
+//! The network is created in namespaces that end with the process, so no cleanup is needed.
 
 use std::process::Command;
 
@@ -64,7 +66,7 @@ pub(crate) fn run(program: &str, args: &[&str]) -> anyhow::Result<String> {
 }
 
 /// Runs a command line that is split at spaces.
-fn line(words: &str) -> anyhow::Result<()> {
+fn run_line(words: &str) -> anyhow::Result<()> {
     let words: Vec<&str> = words.split(' ').collect();
     let (program, args) = words.split_first().context("a command")?;
     run(program, args).map(drop)
@@ -72,23 +74,23 @@ fn line(words: &str) -> anyhow::Result<()> {
 
 /// Creates the network with this number of nodes. The process must run in new namespaces of its own.
 pub(crate) fn create(nodes: u64) -> anyhow::Result<()> {
-    line("mount -t tmpfs field /run")?;
+    run_line("mount -t tmpfs field /run")?;
     std::fs::create_dir_all("/run/netns")?;
-    line(&format!("ip netns attach {BASE} {}", std::process::id()))?;
-    line("ip link set lo up")?;
-    line("ip link add bridge type bridge")?;
-    line("ip link set bridge up")?;
+    run_line(&format!("ip netns attach {BASE} {}", std::process::id()))?;
+    run_line("ip link set lo up")?;
+    run_line("ip link add bridge type bridge")?;
+    run_line("ip link set bridge up")?;
     let node = |slot| (namespace(slot), port(slot), address(slot));
     let agents = (AGENTS.to_owned(), "to-agents".to_owned(), address(100));
-    for (inside, port, address) in (1..=nodes).map(node).chain([agents]) {
-        line(&format!("ip netns add {inside}"))?;
-        line(&format!(
-            "ip link add {port} type veth peer name eth0 netns {inside}"
+    for (netns, port, address) in (1..=nodes).map(node).chain([agents]) {
+        run_line(&format!("ip netns add {netns}"))?;
+        run_line(&format!(
+            "ip link add {port} type veth peer name eth0 netns {netns}"
         ))?;
-        line(&format!("ip link set {port} master bridge up"))?;
-        line(&format!("ip -n {inside} link set lo up"))?;
-        line(&format!("ip -n {inside} link set eth0 up"))?;
-        line(&format!("ip -n {inside} address add {address}/24 dev eth0"))?;
+        run_line(&format!("ip link set {port} master bridge up"))?;
+        run_line(&format!("ip -n {netns} link set lo up"))?;
+        run_line(&format!("ip -n {netns} link set eth0 up"))?;
+        run_line(&format!("ip -n {netns} address add {address}/24 dev eth0"))?;
     }
     run("nft", &[RULES])?;
     for slot in 1..=nodes {
@@ -98,7 +100,7 @@ pub(crate) fn create(nodes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn in_base(args: &[&str]) -> anyhow::Result<String> {
+fn run_nft_in_base(args: &[&str]) -> anyhow::Result<String> {
     let mut all = vec!["netns", "exec", BASE, "nft"];
     all.extend(args);
     run("ip", &all)
@@ -108,7 +110,7 @@ fn add(set: &str, directions: &[Direction]) -> anyhow::Result<()> {
     let pair = |(from, to): &Direction| format!("\"{}\" . \"{}\"", port(*from), port(*to));
     let pairs: Vec<String> = directions.iter().map(pair).collect();
     let element = format!("add element bridge field {set} {{ {} }}", pairs.join(", "));
-    in_base(&[&element]).map(drop)
+    run_nft_in_base(&[&element]).map(drop)
 }
 
 /// Drops all packets in these directions.
@@ -117,25 +119,25 @@ pub(crate) fn cut(directions: &[Direction]) -> anyhow::Result<()> {
 }
 
 /// Drops some packets in these directions.
-pub(crate) fn lose_some(directions: &[Direction]) -> anyhow::Result<()> {
+pub(crate) fn drop_at_random(directions: &[Direction]) -> anyhow::Result<()> {
     add("lossy", directions)
 }
 
 /// Limits the packets from one node to another to 64 kbit/s. Those to other addresses are not delayed.
 pub(crate) fn throttle(from: u64, to: u64) -> anyhow::Result<()> {
     let (tc, to) = (format!("tc -n {}", namespace(from)), address(to));
-    line(&format!("{tc} qdisc add dev eth0 root handle 1: htb"))?;
-    line(&format!(
+    run_line(&format!("{tc} qdisc add dev eth0 root handle 1: htb"))?;
+    run_line(&format!(
         "{tc} class add dev eth0 parent 1: classid 1:1 htb rate 64kbit"
     ))?;
-    line(&format!(
+    run_line(&format!(
         "{tc} filter add dev eth0 parent 1: protocol ip u32 match ip dst {to} flowid 1:1"
     ))
 }
 
 /// Removes the limit of a node.
 pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
-    line(&format!(
+    run_line(&format!(
         "tc -n {} qdisc del dev eth0 root",
         namespace(from)
     ))
@@ -144,14 +146,14 @@ pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
 /// Restores all connections.
 pub(crate) fn heal() -> anyhow::Result<()> {
     for set in ["cut", "lossy"] {
-        in_base(&["flush", "set", "bridge", "field", set])?;
+        run_nft_in_base(&["flush", "set", "bridge", "field", set])?;
     }
     Ok(())
 }
 
 /// Returns the number of bytes that were sent between nodes so far.
 pub(crate) fn bytes_between_nodes() -> anyhow::Result<u64> {
-    let text = in_base(&["-j", "list", "counter", "bridge", "field", "peers"])?;
+    let text = run_nft_in_base(&["-j", "list", "counter", "bridge", "field", "peers"])?;
     let listed: Value = serde_json::from_str(&text)?;
     let objects = listed["nftables"].as_array().into_iter().flatten();
     let mut bytes = objects.filter_map(|object| object["counter"]["bytes"].as_u64());

@@ -74,14 +74,14 @@ fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.stage {
         Stage::Outside => {
-            ready()?;
-            let words = "--net --mount --pid --fork --kill-child --mount-proc --";
-            again("unshare", words, &arguments, "lay")
+            check_requirements()?;
+            let wrapper_args = "--net --mount --pid --fork --kill-child --mount-proc --";
+            exec_stage("unshare", wrapper_args, &arguments, "lay")
         }
         Stage::Lay => {
             lab::create(NODES)?;
-            let words = format!("netns exec {}", lab::AGENTS);
-            again("ip", &words, &arguments, "run")
+            let wrapper_args = format!("netns exec {}", lab::AGENTS);
+            exec_stage("ip", &wrapper_args, &arguments, "run")
         }
         Stage::Run => {
             let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -93,22 +93,27 @@ fn main() -> anyhow::Result<()> {
 }
 
 /// Checks the requirements before anything is started.
-fn ready() -> anyhow::Result<()> {
+fn check_requirements() -> anyhow::Result<()> {
     let is_root = fs::metadata("/proc/self")?.uid() == 0;
     ensure!(is_root, "creating network namespaces requires root");
     for (program, version_flag) in [("ip", "-V"), ("nft", "-v"), ("unshare", "-V")] {
         lab::run(program, &[version_flag])?;
     }
     let program = std::env::current_exe()?.with_file_name("ampora");
-    let is_there = program.try_exists()?;
-    ensure!(is_there, "{} is not built", program.display());
+    let is_built = program.try_exists()?;
+    ensure!(is_built, "{} is not built", program.display());
     Ok(())
 }
 
 /// Replaces this process by a program that starts it again in another stage.
-fn again(program: &str, words: &str, arguments: &Arguments, stage: &str) -> anyhow::Result<()> {
+fn exec_stage(
+    program: &str,
+    wrapper_args: &str,
+    arguments: &Arguments,
+    stage: &str,
+) -> anyhow::Result<()> {
     let error = Command::new(program)
-        .args(words.split(' '))
+        .args(wrapper_args.split(' '))
         .arg(std::env::current_exe()?)
         .args(
             arguments
@@ -143,24 +148,24 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     // the first process of a PID namespace receives only signals for which it has a handler
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let all = async {
+    let run_suite = async {
         let mut report = Report::default();
-        let done = match arguments.suite {
+        let result = match arguments.suite {
             Suite::Cluster => {
-                let mut testbed = Testbed::founded(arguments, home.clone()).await?;
-                let done = steps::all(&mut testbed).await;
+                let mut testbed = Testbed::start_cluster(arguments, home.clone()).await?;
+                let result = steps::all(&mut testbed).await;
                 report = testbed.report;
-                done
+                result
             }
             Suite::Regions => regions::independence(&home, &mut report).await,
             Suite::Paging => regions::merged_pages(&home, &arguments, &mut report).await,
         };
         report.print()?;
-        done?;
+        result?;
         Ok(report.broken())
     };
     let broken: anyhow::Result<usize> = tokio::select! {
-        broken = all => broken,
+        broken = run_suite => broken,
         _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted")),
         _ = terminate.recv() => Err(anyhow::anyhow!("terminated")),
     };

@@ -60,14 +60,14 @@ pub(crate) struct Member {
 
 impl Cluster {
     /// Returns the number of owned agents, except those of one node.
-    pub(crate) fn owned_without(&self, gone: u64) -> usize {
+    pub(crate) fn owned_excluding(&self, gone: u64) -> usize {
         let others = self.nodes.iter().filter(|node| node.id != gone);
         others.map(|node| node.sessions).sum()
     }
 
     /// Returns the number of owned agents.
     pub(crate) fn owned(&self) -> usize {
-        self.owned_without(0)
+        self.owned_excluding(0)
     }
 }
 

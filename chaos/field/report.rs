@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 /// A result with its target and whether that was reached.
 struct Row {
-    question: String,
-    response: String,
-    aim: String,
+    test: String,
+    result: String,
+    target: String,
     verdict: &'static str,
 }
 
@@ -21,18 +21,18 @@ impl Report {
     fn add(&mut self, row: Row) {
         let mark = match row.verdict {
             "" => String::new(),
-            verdict => format!(" [{}: {verdict}]", row.aim),
+            verdict => format!(" [{}: {verdict}]", row.target),
         };
-        note(&format!("{}: {}{mark}", row.question, row.response));
+        note(&format!("{}: {}{mark}", row.test, row.result));
         self.rows.push(row);
     }
 
     /// Adds a measurement.
-    pub(crate) fn figure(&mut self, question: &str, response: &str) {
+    pub(crate) fn figure(&mut self, test: &str, result: &str) {
         self.add(Row {
-            question: question.to_owned(),
-            response: response.to_owned(),
-            aim: String::new(),
+            test: test.to_owned(),
+            result: result.to_owned(),
+            target: String::new(),
             verdict: "",
         });
     }
@@ -40,26 +40,26 @@ impl Report {
     /// Adds a measurement with a target. A busy machine may miss it.
     pub(crate) fn add_with_target(
         &mut self,
-        question: &str,
-        response: &str,
-        aim: &str,
+        test: &str,
+        result: &str,
+        target: &str,
         reached: bool,
     ) {
         self.add(Row {
-            question: question.to_owned(),
-            response: response.to_owned(),
-            aim: aim.to_owned(),
+            test: test.to_owned(),
+            result: result.to_owned(),
+            target: target.to_owned(),
             verdict: if reached { "reached" } else { "MISSED" },
         });
     }
 
     /// Adds a requirement that must hold on any machine.
-    pub(crate) fn must(&mut self, question: &str, response: &str, aim: &str, holds: bool) {
+    pub(crate) fn require(&mut self, test: &str, result: &str, target: &str, holds: bool) {
         self.broken += usize::from(!holds);
         self.add(Row {
-            question: question.to_owned(),
-            response: response.to_owned(),
-            aim: aim.to_owned(),
+            test: test.to_owned(),
+            result: result.to_owned(),
+            target: target.to_owned(),
             verdict: if holds { "holds" } else { "BROKEN" },
         });
     }
@@ -75,12 +75,12 @@ impl Report {
         writeln!(out, "\n| test | result | target | |\n|---|---|---|---|")?;
         for row in &self.rows {
             let Row {
-                question,
-                response,
-                aim,
+                test,
+                result,
+                target,
                 verdict,
             } = row;
-            writeln!(out, "| {question} | {response} | {aim} | {verdict} |")?;
+            writeln!(out, "| {test} | {result} | {target} | {verdict} |")?;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::watch::{PeakCounts, Watch};
 use crate::{Arguments, crowds};
 
 /// Time limit for conditions that are reached without further action.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// Page size for lists.
 const PAGE: usize = 1000;
@@ -43,7 +43,7 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     /// Starts three nodes that are voters.
-    pub(crate) async fn founded(arguments: Arguments, home: PathBuf) -> anyhow::Result<Self> {
+    pub(crate) async fn start_cluster(arguments: Arguments, home: PathBuf) -> anyhow::Result<Self> {
         let first = Node::start(&home, 1, None).await?;
         let operator = Operator::new(first.token()?)?;
         let mut testbed = Self {
@@ -68,7 +68,7 @@ impl Testbed {
         testbed.start(2).await?;
         testbed.start(3).await?;
         testbed
-            .until_seen(1, "three voters", |cluster| {
+            .wait_for_cluster(1, "three voters", |cluster| {
                 let voters = cluster.nodes.iter().filter(|node| node.role == "voter");
                 voters.count() == 3 && cluster.nodes.iter().all(|node| node.live)
             })
@@ -87,7 +87,7 @@ impl Testbed {
     /// Restarts a node and waits until the cluster has recovered.
     pub(crate) async fn start_again(&mut self, slot: u64) -> anyhow::Result<()> {
         self.start(slot).await?;
-        self.one_cluster(SOON).await.map(drop)
+        self.wait_until_recovered(WAIT_LIMIT).await.map(drop)
     }
 
     /// Kills a node without a shutdown.
@@ -133,13 +133,13 @@ impl Testbed {
     }
 
     /// Waits until the cluster, as reported by a node, has the expected state.
-    pub(crate) async fn until_seen(
+    pub(crate) async fn wait_for_cluster(
         &self,
         slot: u64,
         what: &str,
         condition: impl Fn(&Cluster) -> bool,
     ) -> anyhow::Result<Cluster> {
-        until(what, SOON, async || {
+        until(what, WAIT_LIMIT, async || {
             self.operator
                 .cluster(slot)
                 .await
@@ -150,7 +150,7 @@ impl Testbed {
 
     /// Waits until all running nodes agree on a leader, all nodes are live and every agent is owned. Returns how long
     /// it took.
-    pub(crate) async fn one_cluster(&self, within: Duration) -> anyhow::Result<Duration> {
+    pub(crate) async fn wait_until_recovered(&self, within: Duration) -> anyhow::Result<Duration> {
         let (began, agents) = (Stopwatch::now(), self.agents());
         let mut last = Vec::new();
         let agreed = until("one cluster", within, async || {
@@ -178,7 +178,7 @@ impl Testbed {
     /// Returns the current leader.
     pub(crate) async fn leader(&self) -> anyhow::Result<u64> {
         let slots = self.slots();
-        until("a leader", SOON, async || {
+        until("a leader", WAIT_LIMIT, async || {
             for slot in &slots {
                 let seen = self.operator.cluster(*slot).await?;
                 if seen.quorum && seen.leader_id.is_some() {
@@ -197,10 +197,10 @@ impl Testbed {
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
         let all = self.agents();
-        self.until_seen(1, "every agent is owned", |seen| seen.owned() == all)
+        self.wait_for_cluster(1, "every agent is owned", |seen| seen.owned() == all)
             .await?;
         let took = began.elapsed();
-        self.one_cluster(SOON).await?;
+        self.wait_until_recovered(WAIT_LIMIT).await?;
         if self.watch.is_none() {
             self.targets = Targets::new(self.uids("role=crowd").await?);
         }
@@ -214,7 +214,7 @@ impl Testbed {
         if let Some(crowd) = self.crowd.take() {
             self.restarts += crowd.stop().await.restarts;
         }
-        self.until_seen(1, "no agent is owned", |seen| seen.owned() == 0)
+        self.wait_for_cluster(1, "no agent is owned", |seen| seen.owned() == 0)
             .await?;
         self.connect_crowd().await.map(drop)
     }
@@ -242,14 +242,14 @@ impl Testbed {
     fn end_watch(&mut self) {
         if let Some(watch) = self.watch.take() {
             let most = watch.most();
-            self.seen.looks += most.looks;
+            self.seen.samples += most.samples;
             self.seen.stale = self.seen.stale.max(most.stale);
             self.seen.disconnected = self.seen.disconnected.max(most.disconnected);
         }
     }
 
-    /// Returns the monitored states of agents since the last call.
-    pub(crate) fn shown(&mut self) -> PeakCounts {
+    /// Returns the highest numbers of stale and disconnected agents since the last call, and resets them.
+    pub(crate) fn take_peak_counts(&mut self) -> PeakCounts {
         self.end_watch();
         self.watch = Some(Watch::begin(&self.operator, &self.slots()));
         std::mem::take(&mut self.seen)

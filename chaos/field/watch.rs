@@ -18,7 +18,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// The highest numbers of agents that a node has shown in each state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PeakCounts {
-    pub(crate) looks: usize,
+    pub(crate) samples: usize,
     pub(crate) stale: u64,
     pub(crate) disconnected: u64,
 }
@@ -36,7 +36,7 @@ impl Watch {
         let seen = Arc::new(Mutex::new(BTreeMap::new()));
         let mut tasks = JoinSet::new();
         for slot in slots {
-            tasks.spawn(look(operator.clone(), *slot, seen.clone()));
+            tasks.spawn(monitor_node(operator.clone(), *slot, seen.clone()));
         }
         Self {
             seen,
@@ -48,7 +48,7 @@ impl Watch {
     pub(crate) fn most(&self) -> PeakCounts {
         let seen = self.seen.lock();
         let most = |all: PeakCounts, one: &PeakCounts| PeakCounts {
-            looks: all.looks + one.looks,
+            samples: all.samples + one.samples,
             stale: all.stale.max(one.stale),
             disconnected: all.disconnected.max(one.disconnected),
         };
@@ -56,7 +56,7 @@ impl Watch {
     }
 }
 
-async fn look(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>) {
+async fn monitor_node(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -74,7 +74,7 @@ async fn look(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, PeakC
                     "node {slot} shows {disconnected} agents as disconnected"
                 ));
             }
-            of_node.looks += 1;
+            of_node.samples += 1;
             of_node.stale = of_node.stale.max(stale);
             of_node.disconnected = of_node.disconnected.max(disconnected);
         }

@@ -19,7 +19,7 @@ pub struct Addresses(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     moved: BTreeSet<NodeId>,
-    /// Pairs of a node and a moved member whose new address it knows.
+    /// Contains `(node, member)` if `node` knows the new address of `member`.
     learned: BTreeSet<(NodeId, NodeId)>,
 }
 

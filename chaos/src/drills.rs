@@ -9,7 +9,7 @@ use ampora_storage::kv::CrashKv;
 use crate::cluster::start_copy;
 use crate::handle::OperatorRequest;
 use crate::invariants::recovery;
-use crate::world::{World, until_done};
+use crate::world::{World, retry_until_success};
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -19,30 +19,30 @@ const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
 impl World {
     /// Performs the drill that the seed selects. `backups` has an old copy of each node's disk.
     pub(crate) fn drill(&mut self, seed: u64, backups: &[CrashKv]) -> anyhow::Result<()> {
-        let at = usize::try_from(self.rng.below(u64::try_from(backups.len())?))?;
+        let index = usize::try_from(self.rng.below(u64::try_from(backups.len())?))?;
         match seed % 4 {
-            0 => self.restore_disk(at, &backups[at])?,
-            1 => self.copy_disk(at),
+            0 => self.restore_disk(index, &backups[index])?,
+            1 => self.copy_disk(index),
             2 => self.change_addresses()?,
-            _ => self.elect_wrong_clock(at)?,
+            _ => self.elect_wrong_clock(index)?,
         }
         Ok(())
     }
 
-    fn restore_disk(&mut self, at: usize, backup: &CrashKv) -> anyhow::Result<()> {
+    fn restore_disk(&mut self, index: usize, backup: &CrashKv) -> anyhow::Result<()> {
         self.trace
-            .note("drill", format_args!("n{} gets an old disk", at + 1));
-        self.crash(at, 0);
-        self.machines[at].disk.restore(backup);
+            .note("drill", format_args!("n{} gets an old disk", index + 1));
+        self.crash(index, 0);
+        self.machines[index].disk.restore(backup);
         let off_us = self.rng.between(SECOND_US / 10, 7 * SECOND_US);
         self.run_for(off_us);
-        self.start(at)
+        self.start(index)
     }
 
-    fn copy_disk(&mut self, at: usize) {
+    fn copy_disk(&mut self, index: usize) {
         self.trace
-            .note("drill", format_args!("a copy of n{} starts", at + 1));
-        let mut environment = self.environment(at);
+            .note("drill", format_args!("a copy of n{} starts", index + 1));
+        let mut environment = self.environment(index);
         environment.disk = environment.disk.after_crash(0);
         self.client_machine.spawn(start_copy(environment));
         self.run_for(10 * SECOND_US);
@@ -57,36 +57,39 @@ impl World {
         for node in &members[..moving] {
             self.network.addresses.relocate(*node);
         }
-        for at in 0..members.len() {
-            self.crash(at, 0);
-            self.start(at)?;
+        for index in 0..members.len() {
+            self.crash(index, 0);
+            self.start(index)?;
         }
         self.run_for(20 * SECOND_US);
         recovery::members_reconnect(&self.trace, &self.network.addresses, &members);
         Ok(())
     }
 
-    fn elect_wrong_clock(&mut self, at: usize) -> anyhow::Result<()> {
+    fn elect_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
         // downtime is measured when a term begins, so the node must not be the leader yet
-        let at = (at + usize::from(self.leader() == Some(at))) % self.machines.len();
+        let index = (index + usize::from(self.leader() == Some(index))) % self.machines.len();
         self.trace.note(
             "drill",
-            format_args!("n{} leads with a wrong clock", at + 1),
+            format_args!("n{} leads with a wrong clock", index + 1),
         );
-        for (index, machine) in self.machines.iter_mut().enumerate() {
-            machine.wall_off_ms = if index == at { CLOCK_AHEAD_MS } else { 0 };
+        for (other, machine) in self.machines.iter_mut().enumerate() {
+            machine.wall_offset_ms = if other == index { CLOCK_AHEAD_MS } else { 0 };
         }
-        let handle = self.handles[at].clone();
+        let handle = self.handles[index].clone();
         self.client_machine.spawn(async move {
             let step = || MemberStep::Lead(Some(handle.node));
-            until_done(&handle, |answer| OperatorRequest::Step {
+            retry_until_success(&handle, |answer| OperatorRequest::Step {
                 step: step(),
                 answer,
             })
             .await;
         });
         self.run_for(10 * SECOND_US);
-        anyhow::ensure!(self.leader() == Some(at), "leadership was not transferred");
+        anyhow::ensure!(
+            self.leader() == Some(index),
+            "leadership was not transferred"
+        );
         recovery::no_invented_downtime(&self.trace, &self.oracle.fleet());
         Ok(())
     }

@@ -16,10 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clocks::Clocks;
 use crate::network::Packet;
 
-/// Most messages that wait in a node. Further messages are lost, as in a full buffer of the kernel.
+/// Maximum number of unread messages of a node. Further messages are lost, as in a full buffer of the kernel.
 pub const INBOX_MAX: usize = 4_096;
 
-/// Most requests of operators and most new agent connections that wait in a node.
+/// Capacity of a node's queues of operator requests and of new agent connections.
 pub const CALLS_MAX: usize = 64;
 
 /// A request of an operator to a node.

@@ -45,7 +45,7 @@ pub struct Machine {
     /// The rate of its clocks, in millionths.
     pub rate: u64,
     /// The offset of its wall clock.
-    pub wall_off_ms: i64,
+    pub wall_offset_ms: i64,
     runtime: Option<Executor>,
 }
 
@@ -56,7 +56,7 @@ struct Executor {
     began: Instant,
     passed_us: u64,
     /// Time that passed during a pause and that the timers have not seen yet.
-    owed_us: u64,
+    pending_us: u64,
 }
 
 impl Machine {
@@ -69,7 +69,7 @@ impl Machine {
             stalls: Arc::default(),
             power: PowerState::Off,
             rate,
-            wall_off_ms: 0,
+            wall_offset_ms: 0,
             runtime: None,
         }
     }
@@ -84,7 +84,10 @@ impl Machine {
         seed: u64,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<()> {
-        let runtime = seeded(seed).enable_time().start_paused(true).build()?;
+        let runtime = seeded_builder(seed)
+            .enable_time()
+            .start_paused(true)
+            .build()?;
         // the timer can only be read inside of the runtime
         let began = runtime.block_on(async { now() });
         runtime.spawn(task);
@@ -92,7 +95,7 @@ impl Machine {
             runtime,
             began,
             passed_us: 0,
-            owed_us: 0,
+            pending_us: 0,
         });
         self.power = PowerState::On;
         Ok(())
@@ -126,21 +129,21 @@ impl Machine {
         self.clocks
             .pass(own_us, self.power != PowerState::Suspended);
         self.clocks
-            .set_wall(wall_ms.saturating_add_signed(self.wall_off_ms));
+            .set_wall(wall_ms.saturating_add_signed(self.wall_offset_ms));
         let Some(executor) = &mut self.runtime else {
             return;
         };
         match self.power {
             PowerState::Off | PowerState::Suspended => {}
-            PowerState::Paused => executor.owed_us += own_us,
+            PowerState::Paused => executor.pending_us += own_us,
             PowerState::On => {
-                let owed = Duration::from_micros(std::mem::take(&mut executor.owed_us));
+                let pending = Duration::from_micros(std::mem::take(&mut executor.pending_us));
                 executor.passed_us += own_us;
-                if !owed.is_zero() {
-                    executor.began += owed;
+                if !pending.is_zero() {
+                    executor.began += pending;
                     executor
                         .runtime
-                        .block_on(async move { tokio::time::advance(owed).await });
+                        .block_on(async move { tokio::time::advance(pending).await });
                 }
                 let until = executor.began + Duration::from_micros(executor.passed_us);
                 // the timer can only be created inside of the runtime
@@ -154,17 +157,17 @@ impl Machine {
 
 /// Whether runs are reproducible. Tokio chooses the branches of `select!` and the order of wakeups at random, and
 /// accepts a seed only in builds with `tokio_unstable`.
-pub const REPEATS: bool = cfg!(tokio_unstable);
+pub const IS_DETERMINISTIC: bool = cfg!(tokio_unstable);
 
 #[cfg(tokio_unstable)]
-fn seeded(seed: u64) -> Builder {
+fn seeded_builder(seed: u64) -> Builder {
     let mut builder = Builder::new_current_thread();
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     builder
 }
 
 #[cfg(not(tokio_unstable))]
-fn seeded(_seed: u64) -> Builder {
+fn seeded_builder(_seed: u64) -> Builder {
     Builder::new_current_thread()
 }
 

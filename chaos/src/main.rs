@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use ampora_chaos::machine::REPEATS;
+use ampora_chaos::machine::IS_DETERMINISTIC;
 use ampora_chaos::same;
 use ampora_chaos::sweep::{self, Sweep};
 use ampora_chaos::trace::Trace;
@@ -55,52 +55,55 @@ fn main() -> anyhow::Result<()> {
             if let Some(mutant) = mutant {
                 sweep::activate(&mutant)?;
             }
-            let violations = run(seed, quiet, log)?;
+            let violations = run_seed(seed, quiet, log)?;
             std::process::exit(i32::from(violations > 0));
         }
         Action::Same { seeds } => {
-            let mut all = true;
+            let mut all_identical = true;
             for seed in seeds {
-                all &= same::compare(seed, &program()?, &mut std::io::stdout().lock())?;
+                all_identical &=
+                    same::compare(seed, &current_program()?, &mut std::io::stdout().lock())?;
             }
-            std::process::exit(i32::from(!all));
+            std::process::exit(i32::from(!all_identical));
         }
-        Action::Sweep(plan) => {
-            let clean = sweep::run(&plan, &program()?, &mut std::io::stdout().lock())?;
-            std::process::exit(i32::from(!clean));
+        Action::Sweep(options) => {
+            let passed = sweep::run(&options, &current_program()?, &mut std::io::stdout().lock())?;
+            std::process::exit(i32::from(!passed));
         }
     }
 }
 
-fn program() -> anyhow::Result<PathBuf> {
+fn current_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }
 
-fn run(seed: u64, quiet: bool, log: Option<String>) -> anyhow::Result<usize> {
-    let bodies = tempfile::tempdir()?;
+/// Simulates one seed and prints its violations to standard error. Returns the number of violations.
+fn run_seed(seed: u64, quiet: bool, log_filter: Option<String>) -> anyhow::Result<usize> {
+    let bodies_dir = tempfile::tempdir()?;
     anyhow::ensure!(
-        REPEATS,
+        IS_DETERMINISTIC,
         "this build does not support reproducible runs: use `make chaos`"
     );
-    if let Some(filter) = log {
+    if let Some(filter) = log_filter {
         tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(std::io::stderr)
             .without_time()
             .init();
     }
-    let trace: Option<Box<dyn Write + Send>> = if quiet {
+    let trace_output: Option<Box<dyn Write + Send>> = if quiet {
         None
     } else {
         Some(Box::new(std::io::BufWriter::new(std::io::stdout())))
     };
-    let trace = Trace::new(trace);
-    World::new(seed, trace.clone(), bodies.path().to_owned()).run(seed)?;
+    let trace = Trace::new(trace_output);
+    World::new(seed, trace.clone(), bodies_dir.path().to_owned()).run(seed)?;
+    // called only to flush the trace, because `exit` runs no destructors
     trace.summary();
     let violations = trace.violations();
-    let mut out = std::io::stderr().lock();
+    let mut stderr = std::io::stderr().lock();
     for violation in &violations {
-        writeln!(out, "seed {seed}: {violation}")?;
+        writeln!(stderr, "seed {seed}: {violation}")?;
     }
     Ok(violations.len())
 }

@@ -72,7 +72,8 @@ impl Fault {
 /// An active fault of a machine and its end.
 #[derive(Clone, Copy, Debug)]
 struct ActiveFault {
-    at: usize,
+    /// The index of the machine in `World::machines`.
+    index: usize,
     until_us: u64,
 }
 
@@ -93,9 +94,9 @@ impl Nemesis {
     /// Creates a nemesis that draws from `rng`.
     pub fn new(mut rng: Rng) -> Self {
         let mut required = Fault::REQUIRED.to_vec();
-        for at in (1..required.len()).rev() {
-            let with = rng.below(u64::try_from(at + 1).unwrap_or(1));
-            required.swap(at, usize::try_from(with).unwrap_or(0));
+        for position in (1..required.len()).rev() {
+            let other = rng.below(u64::try_from(position + 1).unwrap_or(1));
+            required.swap(position, usize::try_from(other).unwrap_or(0));
         }
         Self {
             rng,
@@ -113,13 +114,13 @@ impl Nemesis {
     /// Fails if a machine cannot be restarted.
     pub fn act(&mut self, world: &mut World) -> anyhow::Result<()> {
         let now_us = world.trace.now_us();
-        let (due, lasting) = self
+        let (due, still_active) = self
             .active
             .drain(..)
             .partition::<Vec<_>, _>(|fault| fault.until_us <= now_us);
-        self.active = lasting;
+        self.active = still_active;
         for fault in due {
-            self.recover(world, fault.at)?;
+            self.recover(world, fault.index)?;
         }
         if self.network_until_us.is_some_and(|until| until <= now_us) {
             self.network_until_us = None;
@@ -128,7 +129,7 @@ impl Nemesis {
                 .trace
                 .note("nemesis", format_args!("the network has recovered"));
         }
-        if self.outage_us.is_some_and(|at| at <= now_us) {
+        if self.outage_us.is_some_and(|outage_us| outage_us <= now_us) {
             self.outage_us = None;
             self.outage(world);
         }
@@ -145,33 +146,33 @@ impl Nemesis {
     /// Fails if a machine cannot be restarted.
     pub fn end(&mut self, world: &mut World) -> anyhow::Result<()> {
         self.active.clear();
-        stall(world, false);
+        set_disks_stalling(world, false);
         world.network.heal();
-        for at in 0..world.machines.len() {
-            self.recover(world, at)?;
+        for index in 0..world.machines.len() {
+            self.recover(world, index)?;
         }
         Ok(())
     }
 
-    fn recover(&mut self, world: &mut World, at: usize) -> anyhow::Result<()> {
-        match world.power(at) {
+    fn recover(&mut self, world: &mut World, index: usize) -> anyhow::Result<()> {
+        match world.power(index) {
             PowerState::On => return Ok(()),
             PowerState::Off => {
-                let machine = world.machines.get_mut(at);
+                let machine = world.machines.get_mut(index);
                 if let Some(machine) = machine.filter(|_| self.rng.chance(500)) {
                     machine.clocks.reboot();
                 }
-                world.start(at)?;
+                world.start(index)?;
             }
             PowerState::Paused | PowerState::Suspended => {
-                if let Some(machine) = world.machines.get_mut(at) {
+                if let Some(machine) = world.machines.get_mut(index) {
                     machine.power = PowerState::On;
                 }
             }
         }
         world
             .trace
-            .note("nemesis", format_args!("n{} is back", at + 1));
+            .note("nemesis", format_args!("n{} is back", index + 1));
         Ok(())
     }
 
@@ -179,12 +180,12 @@ impl Nemesis {
     fn victim(&mut self, world: &World) -> Option<usize> {
         let leader = world.leader().filter(|_| self.rng.chance(400));
         let any = usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
-        let at = leader.or(any)?;
-        (world.power(at) == PowerState::On).then_some(at)
+        let index = leader.or(any)?;
+        (world.power(index) == PowerState::On).then_some(index)
     }
 
     fn inject_random(&mut self, world: &mut World) {
-        let Some(at) = self.victim(world) else {
+        let Some(index) = self.victim(world) else {
             return;
         };
         let wanted = self.required.last().filter(|_| self.rng.chance(500));
@@ -192,66 +193,66 @@ impl Nemesis {
         let Some(fault) = fault.copied() else {
             return;
         };
-        if self.inject(world, at, fault) {
+        if self.inject(world, index, fault) {
             // a required fault is needed only once per run
-            if let Some(index) = self.required.iter().position(|other| *other == fault) {
-                self.required.remove(index);
+            if let Some(position) = self.required.iter().position(|other| *other == fault) {
+                self.required.remove(position);
             }
         }
     }
 
     /// Injects a fault. Returns false if it is not possible at the moment.
-    fn inject(&mut self, world: &mut World, at: usize, fault: Fault) -> bool {
+    fn inject(&mut self, world: &mut World, index: usize, fault: Fault) -> bool {
         match fault {
             Fault::Crash => {
                 let survivors = usize::try_from(self.rng.below(6)).unwrap_or(0);
-                self.crash(world, at, survivors);
+                self.crash(world, index, survivors);
             }
             Fault::KillUnflushed => return self.kill_unflushed(world),
-            Fault::Pause => self.stop(world, at, PowerState::Paused, 100_000),
-            Fault::Suspend => self.stop(world, at, PowerState::Suspended, 100_000),
-            Fault::LongSuspend => self.stop(world, at, PowerState::Suspended, LEASE_US),
+            Fault::Pause => self.stop(world, index, PowerState::Paused, 100_000),
+            Fault::Suspend => self.stop(world, index, PowerState::Suspended, 100_000),
+            Fault::LongSuspend => self.stop(world, index, PowerState::Suspended, LEASE_US),
             Fault::WallAhead => {
                 // only the clock of the leader could influence decisions
-                let at = world.leader().unwrap_or(at);
-                self.jump(world, at, 1);
+                let index = world.leader().unwrap_or(index);
+                self.jump_wall_clock(world, index, 1);
             }
-            Fault::WallBack => self.jump(world, at, -1),
+            Fault::WallBack => self.jump_wall_clock(world, index, -1),
             Fault::Cut => {
                 let is_partial = self.rng.chance(500);
-                let for_us = self.rng.between(300_000, 9_000_000);
-                self.cut(world, at, (true, true), is_partial, for_us);
+                let duration_us = self.rng.between(300_000, 9_000_000);
+                self.cut(world, index, (true, true), is_partial, duration_us);
             }
             Fault::OneWay => {
                 let to = self.rng.chance(500);
-                let for_us = self.rng.between(300_000, 9_000_000);
-                self.cut(world, at, (to, !to), false, for_us);
+                let duration_us = self.rng.between(300_000, 9_000_000);
+                self.cut(world, index, (to, !to), false, duration_us);
             }
             Fault::Isolate => {
-                let for_us = self.rng.between(LEASE_US, 9_000_000);
-                self.cut(world, at, (true, true), false, for_us);
+                let duration_us = self.rng.between(LEASE_US, 9_000_000);
+                self.cut(world, index, (true, true), false, duration_us);
             }
             Fault::Outage if self.outage_us.is_some() => return false,
             Fault::Outage => {
                 // until the outage, nothing is flushed, so only data that was acknowledged too early can be lost
-                stall(world, true);
+                set_disks_stalling(world, true);
                 let now_us = world.trace.now_us();
                 self.outage_us = Some(now_us + self.rng.between(200_000, 3_000_000));
                 world.trace.note("nemesis", format_args!("all disks stall"));
             }
             Fault::Drift => return self.drift(world),
-            Fault::LinkQuality => self.quality(world),
+            Fault::LinkQuality => self.degrade_network(world),
         }
         true
     }
 
-    fn crash(&mut self, world: &mut World, at: usize, survivors: usize) {
-        world.crash(at, survivors);
+    fn crash(&mut self, world: &mut World, index: usize, survivors: usize) {
+        world.crash(index, survivors);
         let until_us = world.trace.now_us() + self.rng.between(100_000, 7_000_000);
-        self.active.push(ActiveFault { at, until_us });
+        self.active.push(ActiveFault { index, until_us });
         world.trace.note(
             "nemesis",
-            format_args!("n{} crashes, {survivors} batches survive", at + 1),
+            format_args!("n{} crashes, {survivors} batches survive", index + 1),
         );
     }
 
@@ -260,10 +261,10 @@ impl Nemesis {
         let leader = world
             .leader()
             .filter(|leader| world.power(*leader) == PowerState::On);
-        let Some(at) = leader else {
+        let Some(index) = leader else {
             return false;
         };
-        let machine = world.machines.get(at);
+        let machine = world.machines.get(index);
         if machine.is_none_or(|machine| machine.disk.unflushed() == 0) {
             // keep the fault and retry at once, because there are almost always unflushed entries
             self.next_us = world.trace.now_us();
@@ -272,33 +273,33 @@ impl Nemesis {
         world
             .trace
             .note("nemesis", format_args!("the leader has unflushed entries"));
-        self.crash(world, at, 0);
+        self.crash(world, index, 0);
         true
     }
 
-    fn stop(&mut self, world: &mut World, at: usize, power: PowerState, shortest_us: u64) {
+    fn stop(&mut self, world: &mut World, index: usize, power: PowerState, shortest_us: u64) {
         let now_us = world.trace.now_us();
         let until_us = now_us + self.rng.between(shortest_us, 12_000_000);
-        self.active.push(ActiveFault { at, until_us });
-        if let Some(machine) = world.machines.get_mut(at) {
+        self.active.push(ActiveFault { index, until_us });
+        if let Some(machine) = world.machines.get_mut(index) {
             machine.power = power;
         }
         let ms = (until_us - now_us) / 1000;
         world.trace.note(
             "nemesis",
-            format_args!("n{} is {power:?} for {ms} ms", at + 1),
+            format_args!("n{} is {power:?} for {ms} ms", index + 1),
         );
     }
 
     /// Sets the wall clock of a machine forward or back.
-    fn jump(&mut self, world: &mut World, at: usize, sign: i64) {
+    fn jump_wall_clock(&mut self, world: &mut World, index: usize, sign: i64) {
         let by_ms = i64::try_from(self.rng.between(20_000, 600_000)).unwrap_or(0) * sign;
-        if let Some(machine) = world.machines.get_mut(at) {
-            machine.wall_off_ms += by_ms;
+        if let Some(machine) = world.machines.get_mut(index) {
+            machine.wall_offset_ms += by_ms;
         }
         world.trace.note(
             "nemesis",
-            format_args!("the wall clock of n{} jumps by {by_ms} ms", at + 1),
+            format_args!("the wall clock of n{} jumps by {by_ms} ms", index + 1),
         );
     }
 
@@ -306,13 +307,13 @@ impl Nemesis {
     fn cut(
         &mut self,
         world: &World,
-        at: usize,
+        index: usize,
         (to, from): (bool, bool),
         is_partial: bool,
-        for_us: u64,
+        duration_us: u64,
     ) {
         let nodes = world.members();
-        let Some(victim) = nodes.get(at).copied() else {
+        let Some(victim) = nodes.get(index).copied() else {
             return;
         };
         for other in nodes {
@@ -326,22 +327,22 @@ impl Nemesis {
                 world.network.cut(other, victim, true);
             }
         }
-        self.until_network(world.trace.now_us() + for_us);
+        self.extend_network_faults(world.trace.now_us() + duration_us);
         world.trace.note(
             "nemesis",
             format_args!(
                 "n{victim} is cut off for {} ms, to others {to}, from others {from}",
-                for_us / 1000
+                duration_us / 1000
             ),
         );
     }
 
     /// Extends the period of network faults to `until_us`.
-    fn until_network(&mut self, until_us: u64) {
+    fn extend_network_faults(&mut self, until_us: u64) {
         self.network_until_us = self.network_until_us.max(Some(until_us));
     }
 
-    fn quality(&mut self, world: &World) {
+    fn degrade_network(&mut self, world: &World) {
         let quality = LinkQuality {
             lost: self.rng.below(300),
             doubled: self.rng.below(200),
@@ -349,21 +350,21 @@ impl Nemesis {
             delay_us: self.rng.between(1_000, 120_000),
         };
         world.network.set_quality(quality);
-        let for_us = self.rng.between(500_000, 6_000_000);
-        self.until_network(world.trace.now_us() + for_us);
+        let duration_us = self.rng.between(500_000, 6_000_000);
+        self.extend_network_faults(world.trace.now_us() + duration_us);
         world.trace.note("nemesis", format_args!("{quality:?}"));
     }
 
     /// Crashes all machines at once. Each is switched on again at a time of its own.
     fn outage(&mut self, world: &mut World) {
         let now_us = world.trace.now_us();
-        stall(world, false);
-        for at in 0..world.machines.len() {
-            self.active.retain(|fault| fault.at != at);
+        set_disks_stalling(world, false);
+        for index in 0..world.machines.len() {
+            self.active.retain(|fault| fault.index != index);
             let survivors = usize::try_from(self.rng.below(3)).unwrap_or(0);
-            world.crash(at, survivors);
+            world.crash(index, survivors);
             let until_us = now_us + self.rng.between(100_000, 4_000_000);
-            self.active.push(ActiveFault { at, until_us });
+            self.active.push(ActiveFault { index, until_us });
         }
         world
             .trace
@@ -378,38 +379,38 @@ impl Nemesis {
         };
         let others = 0..world.machines.len();
         let others: Vec<_> = others
-            .filter(|at| *at != leader && world.power(*at) == PowerState::On)
+            .filter(|index| *index != leader && world.power(*index) == PowerState::On)
             .collect();
-        let Some(at) = self.rng.pick(&others).copied() else {
+        let Some(index) = self.rng.pick(&others).copied() else {
             return false;
         };
-        for (at, rate) in [(leader, FASTEST), (at, SLOWEST)] {
-            if let Some(machine) = world.machines.get_mut(at) {
+        for (index, rate) in [(leader, FASTEST), (index, SLOWEST)] {
+            if let Some(machine) = world.machines.get_mut(index) {
                 machine.rate = rate;
             }
         }
         let nodes = world.members();
-        let Some(alone) = nodes.get(at).copied() else {
+        let Some(isolated) = nodes.get(index).copied() else {
             return false;
         };
-        for other in nodes.into_iter().filter(|other| *other != alone) {
-            world.network.cut(alone, other, true);
-            world.network.cut(other, alone, true);
+        for other in nodes.into_iter().filter(|other| *other != isolated) {
+            world.network.cut(isolated, other, true);
+            world.network.cut(other, isolated, true);
         }
         let now_us = world.trace.now_us();
-        let for_us = self.rng.between(6_000_000, 8_000_000);
-        self.until_network(now_us + for_us);
+        let duration_us = self.rng.between(6_000_000, 8_000_000);
+        self.extend_network_faults(now_us + duration_us);
         // no other faults for as long as the lease may last
         self.next_us = now_us + 6_000_000;
         world.trace.note(
             "nemesis",
-            format_args!("n{alone} is slow and cut off, the leader is fast"),
+            format_args!("n{isolated} is slow and cut off, the leader is fast"),
         );
         true
     }
 }
 
-fn stall(world: &World, stalls: bool) {
+fn set_disks_stalling(world: &World, stalls: bool) {
     for machine in &world.machines {
         machine.stalls.store(stalls, Ordering::Relaxed);
     }

@@ -24,7 +24,7 @@ use crate::addresses::Addresses;
 use crate::rng::Rng;
 use crate::trace::Trace;
 
-/// Most messages in transit. Further messages are lost, as in a router with full buffers.
+/// Maximum number of messages in transit. Further messages are lost, as in a router with full buffers.
 const IN_FLIGHT_MAX: usize = 20_000;
 
 /// The envelope of messages. The simulation works with any kind.

@@ -12,16 +12,16 @@ use anyhow::Context;
 /// # Errors
 /// Fails if a run cannot be started or its trace cannot be read.
 pub fn compare(seed: u64, program: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
-    let (mut first, mut one) = traced(seed, program)?;
-    let (mut second, mut other) = traced(seed, program)?;
+    let (mut first, mut first_trace) = spawn_traced_run(seed, program)?;
+    let (mut second, mut second_trace) = spawn_traced_run(seed, program)?;
     let (mut left, mut right) = (Vec::new(), Vec::new());
     let mut lines: u64 = 0;
     let mut same = true;
     loop {
         left.clear();
         right.clear();
-        one.read_until(b'\n', &mut left)?;
-        other.read_until(b'\n', &mut right)?;
+        first_trace.read_until(b'\n', &mut left)?;
+        second_trace.read_until(b'\n', &mut right)?;
         if left != right {
             same = false;
             writeln!(out, "seed {seed}: line {} differs", lines + 1)?;
@@ -47,7 +47,7 @@ pub fn compare(seed: u64, program: &Path, out: &mut impl Write) -> anyhow::Resul
     Ok(same && lines > 0)
 }
 
-fn traced(seed: u64, program: &Path) -> anyhow::Result<(Child, BufReader<ChildStdout>)> {
+fn spawn_traced_run(seed: u64, program: &Path) -> anyhow::Result<(Child, BufReader<ChildStdout>)> {
     let mut run = Command::new(program)
         .args(["run", &seed.to_string()])
         .stdout(Stdio::piped())

@@ -34,7 +34,7 @@ pub struct Sweep {
 /// # Errors
 /// Fails if there is no bug with this name, or if the program was built without mutants.
 pub fn activate(name: &str) -> anyhow::Result<()> {
-    let found = Mutant::ALL.iter().find(|(_, known)| *known == name);
+    let found = Mutant::ALL.iter().find(|(_, candidate)| *candidate == name);
     let (mutant, _) = found.with_context(|| format!("there is no bug {name}"))?;
     #[cfg(feature = "mutants")]
     {
@@ -52,7 +52,7 @@ pub fn activate(name: &str) -> anyhow::Result<()> {
 pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result<bool> {
     let mut violations: u64 = 0;
     let seeds: Vec<u64> = (plan.first..plan.first + plan.seeds).collect();
-    on_all_cores(program, &seeds, None, |seed, found| {
+    run_on_all_cores(program, &seeds, None, |seed, found| {
         if let Some(text) = found {
             violations += 1;
             write!(out, "{text}")?;
@@ -61,11 +61,11 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         Ok(true)
     })?;
     let mut found: usize = 0;
-    let all = if plan.mutants { Mutant::ALL } else { &[] };
-    for (mutant, name) in all {
+    let selected_mutants = if plan.mutants { Mutant::ALL } else { &[] };
+    for (mutant, name) in selected_mutants {
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut found_by = None;
-        on_all_cores(program, &seeds, Some(name), |seed, text| {
+        run_on_all_cores(program, &seeds, Some(name), |seed, text| {
             // a bug may also violate other invariants, which says nothing about the check that should find it
             let expected = text.filter(|text| mutants::is_detected(*mutant, text));
             if let (None, Some(text)) = (&found_by, expected) {
@@ -92,17 +92,17 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         out,
         "seeds={} violations={violations} mutants={found}/{}",
         plan.seeds,
-        all.len()
+        selected_mutants.len()
     )?;
-    Ok(violations == 0 && found == all.len())
+    Ok(violations == 0 && found == selected_mutants.len())
 }
 
-/// Calls `each` with the result of every run, in the order of the seeds, until it returns false.
-fn on_all_cores(
+/// Calls `on_result` with the result of every run, in the order of the seeds, until it returns false.
+fn run_on_all_cores(
     program: &Path,
     seeds: &[u64],
     mutant: Option<&str>,
-    mut each: impl FnMut(u64, Option<String>) -> anyhow::Result<bool>,
+    mut on_result: impl FnMut(u64, Option<String>) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut running: std::collections::VecDeque<(u64, Child)> = Default::default();
@@ -133,7 +133,7 @@ fn on_all_cores(
         let found =
             (!ended.status.success()).then(|| format!("{text}seed {seed}: {}\n", ended.status));
         if keep_running {
-            keep_running = each(seed, found)?;
+            keep_running = on_result(seed, found)?;
         }
     }
 }

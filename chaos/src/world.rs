@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::clients::{AGENTS, AgentState, Clients, roll_out};
 use crate::clocks::DRIFT_BOUND_PPM;
-use crate::cluster::{Environment, live};
+use crate::cluster::{Environment, run_node};
 use crate::handle::{NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
 use crate::machine::{Machine, PowerState};
@@ -66,27 +66,31 @@ pub struct World {
 }
 
 impl World {
-    /// Creates the simulation for a seed. Files that are not simulated are stored in `bodies`.
+    /// Creates the simulation for a seed. Reported bodies are stored as real files in the directory `bodies`.
     pub fn new(seed: u64, trace: Trace, bodies: PathBuf) -> Self {
         let mut rng = Rng::new(seed, 0);
         let nodes = if rng.chance(500) { 3 } else { 5 };
         // in one of eight runs, the clocks drift more than leases allow for
-        let beyond = rng.chance(125);
+        let exceeds_bound = rng.chance(125);
         let machines: Vec<_> = (1..=nodes)
             .map(|node| {
-                let off = match rng.below(3) {
+                let rate_offset = match rng.below(3) {
                     0 => 0,
                     1 => 2 * DRIFT_BOUND_PPM,
                     _ => rng.below(2 * DRIFT_BOUND_PPM),
                 };
-                let off = if beyond { off * 4 } else { off };
-                let bound = if beyond { 4 } else { 1 } * DRIFT_BOUND_PPM;
-                Machine::new(NodeId(node), 1_000_000 - bound + off, WALL_MS)
+                let rate_offset = if exceeds_bound {
+                    rate_offset * 4
+                } else {
+                    rate_offset
+                };
+                let bound = if exceeds_bound { 4 } else { 1 } * DRIFT_BOUND_PPM;
+                Machine::new(NodeId(node), 1_000_000 - bound + rate_offset, WALL_MS)
             })
             .collect();
         let handles = machines
             .iter()
-            .map(|m| NodeHandle::new(m.node, m.clocks.clone(), m.disk.clone(), !beyond));
+            .map(|m| NodeHandle::new(m.node, m.clocks.clone(), m.disk.clone(), !exceeds_bound));
         let handles: Arc<Vec<NodeHandle>> = Arc::new(handles.collect());
         let oracle = Oracle::new(trace.clone(), handles.clone());
         let clients = Clients {
@@ -119,13 +123,13 @@ impl World {
         let nodes = self.machines.len();
         self.trace
             .note("world", format_args!("seed {seed}, {nodes} nodes"));
-        for at in 0..nodes {
-            self.start(at)?;
+        for index in 0..nodes {
+            self.start(index)?;
         }
         let clients = self.clients.clone();
         let handles = self.handles.clone();
         self.client_machine.start(seed, async move {
-            assemble(&handles).await;
+            form_cluster(&handles).await;
             clients.start(seed);
             std::future::pending::<()>().await;
         })?;
@@ -229,9 +233,10 @@ impl World {
             machine.step(STEP_US, wall_ms);
         }
         self.client_machine.step(STEP_US, wall_ms);
-        let on = self.machines.iter().zip(self.handles.iter());
-        let on = on.filter(|(machine, _)| machine.power == PowerState::On);
-        self.oracle.instant(on.map(|(_, handle)| handle));
+        let running = self.machines.iter().zip(self.handles.iter());
+        let running = running.filter(|(machine, _)| machine.power == PowerState::On);
+        self.oracle
+            .check_lease_holders(running.map(|(_, handle)| handle));
         if self
             .trace
             .now_us()
@@ -245,9 +250,9 @@ impl World {
     ///
     /// # Errors
     /// Fails if its runtime cannot be created.
-    pub fn start(&mut self, at: usize) -> anyhow::Result<()> {
-        let environment = self.environment(at);
-        self.machines[at].start(self.rng.number(), live(environment))?;
+    pub fn start(&mut self, index: usize) -> anyhow::Result<()> {
+        let environment = self.environment(index);
+        self.machines[index].start(self.rng.number(), run_node(environment))?;
         Ok(())
     }
 
@@ -257,10 +262,10 @@ impl World {
     }
 
     /// Returns the environment for a new process on a machine.
-    pub(crate) fn environment(&mut self, at: usize) -> Environment {
-        let (machine, handle) = (&self.machines[at], &self.handles[at]);
+    pub(crate) fn environment(&mut self, index: usize) -> Environment {
+        let (machine, handle) = (&self.machines[index], &self.handles[index]);
         self.starts += 1;
-        let begin = if at == 0 {
+        let begin = if index == 0 {
             BootstrapMode::Create
         } else {
             BootstrapMode::Join
@@ -280,15 +285,15 @@ impl World {
         }
     }
 
-    /// Crashes a machine.
-    pub fn crash(&mut self, at: usize, survivors: usize) {
-        if let Some(handle) = self.handles.get(at) {
+    /// Crashes a machine. Only the first `survivors` unflushed batches remain on its disk.
+    pub fn crash(&mut self, index: usize, survivors: usize) {
+        if let Some(handle) = self.handles.get(index) {
             handle.clear();
         }
-        if let Some(machine) = self.machines.get_mut(at) {
+        if let Some(machine) = self.machines.get_mut(index) {
             machine.crash(survivors);
         }
-        if let Some(handle) = self.handles.get(at) {
+        if let Some(handle) = self.handles.get(index) {
             handle.clear();
         }
     }
@@ -304,15 +309,15 @@ impl World {
     }
 
     /// Returns the power state of a machine.
-    pub fn power(&self, at: usize) -> PowerState {
+    pub fn power(&self, index: usize) -> PowerState {
         self.machines
-            .get(at)
+            .get(index)
             .map_or(PowerState::Off, |machine| machine.power)
     }
 }
 
 /// Forms one cluster of all nodes, as operators and joining nodes would.
-async fn assemble(handles: &[NodeHandle]) {
+async fn form_cluster(handles: &[NodeHandle]) {
     let Some((first, others)) = handles.split_first() else {
         return;
     };
@@ -320,7 +325,7 @@ async fn assemble(handles: &[NodeHandle]) {
     let level = Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     };
-    until_done(first, |answer| OperatorRequest::Propose {
+    retry_until_success(first, |answer| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
         proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),
         answer,
@@ -337,7 +342,7 @@ async fn assemble(handles: &[NodeHandle]) {
         handles.iter().map(|handle| handle.node).collect(),
     ));
     for step in steps {
-        until_done(first, |answer| OperatorRequest::Step {
+        retry_until_success(first, |answer| OperatorRequest::Step {
             step: step.clone(),
             answer,
         })
@@ -346,7 +351,7 @@ async fn assemble(handles: &[NodeHandle]) {
 }
 
 /// Repeats a request until it succeeds.
-pub(crate) async fn until_done<T, E>(
+pub(crate) async fn retry_until_success<T, E>(
     handle: &NodeHandle,
     make_request: impl Fn(oneshot::Sender<Result<T, E>>) -> OperatorRequest,
 ) {

@@ -141,7 +141,7 @@ pub fn health_json(health: &wire::ComponentHealth) -> Value {
     let components: Map<_, _> = health
         .component_health_map
         .iter()
-        .map(|(name, below)| (name.clone(), health_json(below)))
+        .map(|(name, component)| (name.clone(), health_json(component)))
         .collect();
     let mut object = json!({
         "healthy": health.healthy,

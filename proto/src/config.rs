@@ -190,7 +190,7 @@ pub fn hash(files: &Files) -> [u8; 32] {
     sha.finalize().into()
 }
 
-/// Lengths within [`Files`] are far below 2³², so the conversion never saturates.
+/// Converts a length to `u32`. Lengths within [`Files`] are far below 2³², so the conversion never saturates.
 fn length(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }

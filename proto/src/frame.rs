@@ -194,7 +194,7 @@ pub fn encode_http(message: &wire::ServerToAgent, remote_config: Option<&Bytes>)
     write_body(out, message, remote_config)
 }
 
-/// `out` has exactly the required capacity, so that the conversion to `Bytes` does not reallocate.
+/// Appends the body to `out`, which has exactly the required capacity so that `Bytes::from` does not reallocate.
 fn write_body(mut out: Vec<u8>, message: &wire::ServerToAgent, offer: Option<&Bytes>) -> Bytes {
     message.encode_raw(&mut out);
     if let Some(offer) = offer {

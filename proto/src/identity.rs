@@ -94,7 +94,7 @@ impl Aliases {
             .find_map(|scope| self.renew(scope, old, now_ms))
     }
 
-    /// Returns the new uid for an agent that `scopes` match: the one issued before, or else `fresh`.
+    /// Returns the uid that was already issued for `old` in one of `scopes`, or else issues `fresh`.
     pub fn issue(
         &mut self,
         scopes: &[Scope],
@@ -163,7 +163,7 @@ impl Aliases {
         }
     }
 
-    /// Each alias is removed once, so the cost of this loop is amortized over the inserts.
+    /// Removes expired aliases. Each is removed once, so the cost of the loop is amortized over the inserts.
     fn expire(&mut self, now_ms: u64) {
         while let Some((used_at_ms, scope, old)) = self.by_use.first().copied()
             && now_ms >= used_at_ms.saturating_add(ALIAS_MS)

@@ -79,7 +79,7 @@ pub enum Outcome {
     },
     /// The transfer of leadership was recorded.
     LeaderAsked {
-        /// It applies only while the term is not later than this.
+        /// The last term in which the transfer may be carried out.
         term: u64,
     },
     /// The rollout after the change.

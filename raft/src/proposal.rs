@@ -208,9 +208,9 @@ pub enum Proposal {
     },
     /// Records that an operator takes or reads a snapshot.
     NoteSnapshot(NoteSnapshot),
-    /// Starts a leadership. For a while, no node is marked dead.
+    /// Announces a new leader. During a grace period, no node is marked dead.
     LeaderStart {
-        /// The length of this period in fleet time.
+        /// The length of the grace period in fleet time.
         grace_ms: u64,
     },
     /// Renews liveness leases, then marks nodes dead that did not renew in time.
@@ -286,7 +286,7 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Raises the feature level, which enables what every node can apply.
+    /// Raises the feature level to one that every node supports.
     SetFeatureLevel {
         /// The new level, not lower than the current one.
         level: u16,
@@ -461,7 +461,7 @@ pub enum Retention {
         agents: Vec<InstanceUid>,
         /// The fleet time after which an agent is removed.
         after_ms: u64,
-        /// The same for agents without configuration and labels.
+        /// Replaces `after_ms` for agents without configuration and labels.
         bare_after_ms: u64,
     },
     /// Removes unreferenced versions beyond [`crate::fleet::limits::VERSIONS_KEPT`], with their bodies.

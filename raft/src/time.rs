@@ -39,11 +39,11 @@ impl Stamper {
 
     /// Returns the time of an entry proposed at `boot_ms`. Times never decrease.
     pub fn stamp(&mut self, boot_ms: u64) -> u64 {
-        let passed = boot_ms.saturating_sub(self.base_boot_ms);
-        let mut stamp = self.base_ms.saturating_add(passed).max(self.last_ms);
-        let furthest = self.last_ms.saturating_add(STEP_MAX_MS);
-        if stamp > furthest {
-            stamp = furthest;
+        let elapsed_ms = boot_ms.saturating_sub(self.base_boot_ms);
+        let mut stamp = self.base_ms.saturating_add(elapsed_ms).max(self.last_ms);
+        let stamp_max = self.last_ms.saturating_add(STEP_MAX_MS);
+        if stamp > stamp_max {
+            stamp = stamp_max;
             self.base_ms = stamp;
             self.base_boot_ms = boot_ms;
         }
@@ -56,7 +56,7 @@ impl Stamper {
 /// from real time by 5 % each.
 pub const LEASE_MARGIN_PERCENT: u64 = 10;
 
-/// The time before a renewal was sent. The lease is counted from it.
+/// The boot time just before a renewal was sent. The lease is counted from this time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RenewalStart(u64);
 

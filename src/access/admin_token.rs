@@ -95,12 +95,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32])
             .expect("written")
-            .expect("proposed");
+            .expect("a token to propose");
         let stored = std::fs::read_to_string(path(dir.path())).expect("readable");
         assert_eq!(stored, format!("{}\n", text([7; 32])));
         assert_eq!(token.hash, hash(stored.trim_end()));
         let mode = std::fs::metadata(path(dir.path()))
-            .expect("there")
+            .expect("the file exists")
             .permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);
     }

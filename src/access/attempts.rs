@@ -12,7 +12,7 @@ const BURST: u64 = 60;
 /// A client with this many recent failures is suspected of guessing.
 const SUSPECT: u64 = 10;
 
-/// One failure expires in each such interval.
+/// The interval after which one of a client's failures expires.
 const EXPIRY_MS: u64 = 1_000;
 
 /// The maximum number of clients tracked. Entries closest to expiry are evicted first.
@@ -28,7 +28,8 @@ pub struct FailedAttempts {
 struct AttemptTable {
     /// The time at which all failures of a client will have expired.
     clear_ms: BTreeMap<IpAddr, u64>,
-    order: BTreeSet<(u64, IpAddr)>,
+    /// The same entries, ordered by that time.
+    by_expiry: BTreeSet<(u64, IpAddr)>,
 }
 
 /// A client has failed too often.
@@ -49,10 +50,10 @@ impl FailedAttempts {
         let mut table = self.table.lock();
         let clear_ms = table.clear_ms.get(&client).copied().unwrap_or(0);
         let next_ms = clear_ms.max(now_ms) + EXPIRY_MS;
-        let over_ms = next_ms.saturating_sub(now_ms + BURST * EXPIRY_MS);
-        if over_ms > 0 {
+        let excess_ms = next_ms.saturating_sub(now_ms + BURST * EXPIRY_MS);
+        if excess_ms > 0 {
             return Err(TooManyAttempts {
-                retry_after_seconds: over_ms.div_ceil(1_000).max(1),
+                retry_after_seconds: excess_ms.div_ceil(1_000).max(1),
             });
         }
         table.put(client, clear_ms, next_ms);
@@ -70,11 +71,11 @@ impl FailedAttempts {
 impl AttemptTable {
     fn put(&mut self, client: IpAddr, old_ms: u64, new_ms: u64) {
         if self.clear_ms.insert(client, new_ms).is_some() {
-            self.order.remove(&(old_ms, client));
+            self.by_expiry.remove(&(old_ms, client));
         }
-        self.order.insert((new_ms, client));
+        self.by_expiry.insert((new_ms, client));
         if self.clear_ms.len() > CLIENTS_MAX
-            && let Some((_, first)) = self.order.pop_first()
+            && let Some((_, first)) = self.by_expiry.pop_first()
         {
             self.clear_ms.remove(&first);
         }
@@ -144,7 +145,7 @@ mod tests {
         }
         let table = attempts.table.lock();
         assert_eq!(
-            (table.clear_ms.len(), table.order.len()),
+            (table.clear_ms.len(), table.by_expiry.len()),
             (CLIENTS_MAX, CLIENTS_MAX)
         );
     }

@@ -69,7 +69,7 @@ pub struct ConnectionState {
     pub intervals: Intervals,
     /// Whether heartbeats are expected: the agent announces them, polls, or has sent two.
     pub heartbeats: bool,
-    /// Messages without content on this connection.
+    /// The number of heartbeats received on this connection.
     pub empty_messages: u8,
     /// The budget reserved for an outstanding full state request.
     pub full_state_reserved: ReservedKib,
@@ -77,7 +77,7 @@ pub struct ConnectionState {
     pub last_reported: LastReported,
 }
 
-/// The facts about a duplicate uid that operators are told.
+/// Details of a duplicate uid, kept for logs and error messages.
 #[derive(Debug, Default)]
 pub struct UidConflict {
     /// Boot time at which another live agent was found to use this uid.

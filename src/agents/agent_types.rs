@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// A fleet runs a handful of distributions; each label costs one histogram.
+/// The maximum number of label values. Each costs one histogram, and a fleet runs only a few distributions.
 const LABELS_MAX: usize = 20;
 
 /// The label for an empty type and for types beyond the limit.
@@ -20,7 +20,7 @@ pub struct AgentTypes {
 }
 
 impl AgentTypes {
-    /// The label for an agent type.
+    /// Returns the label for an agent type.
     pub fn label(&self, agent_type: &Arc<str>) -> Arc<str> {
         let mut seen = self.seen.lock();
         if agent_type.is_empty() || (seen.len() >= LABELS_MAX && !seen.contains(agent_type)) {

@@ -140,7 +140,7 @@ impl ReportedBodies {
         self.inner.files.sweep(bytes_max, older_than, keep)
     }
 
-    /// A body, from memory or from its file.
+    /// Returns a body from memory or from its file.
     ///
     /// # Errors
     /// Fails when the file cannot be read or is damaged.
@@ -259,7 +259,7 @@ mod tests {
         };
         let accepted: Vec<_> = (0..100).map_while(report).collect();
         assert_eq!(accepted.len(), 16);
-        let newest = accepted.last().expect("some");
+        let newest = accepted.last().expect("a body was accepted");
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).expect("readable").is_some());
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
@@ -270,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn remaining_disk_space_is_reserved_for_the_log() {
         let free = Disk::new(&std::env::temp_dir(), None).state();
-        let free = free.expect("answers").free_bytes;
+        let free = free.expect("the disk state is readable").free_bytes;
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"well"));

@@ -8,17 +8,17 @@ const DEBT_SECONDS_MAX: i64 = 60;
 pub struct TokenBucket {
     per_second: i64,
     /// The balance in thousandths of a token, to avoid rounding away small refills.
-    saved_milli: i64,
+    balance_milli: i64,
     at_ms: u64,
 }
 
 impl TokenBucket {
-    /// A full bucket.
+    /// Creates a full bucket.
     pub fn new(per_second: u32, now_ms: u64) -> Self {
         let per_second = i64::from(per_second);
         Self {
             per_second,
-            saved_milli: per_second * 1000,
+            balance_milli: per_second * 1000,
             at_ms: now_ms,
         }
     }
@@ -37,31 +37,31 @@ impl TokenBucket {
         let passed_ms = now_ms.saturating_sub(self.at_ms);
         self.at_ms = self.at_ms.max(now_ms);
         let passed_ms = i64::try_from(passed_ms).unwrap_or(i64::MAX);
-        self.saved_milli = self
-            .saved_milli
+        self.balance_milli = self
+            .balance_milli
             .saturating_add(passed_ms.saturating_mul(self.per_second))
             .min(self.per_second * 1000);
-        self.saved_milli >= i64::from(count) * 1000
+        self.balance_milli >= i64::from(count) * 1000
     }
 
     /// Takes up to `count` tokens without going into debt.
     pub fn spend(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
-        let left = self.saved_milli.saturating_sub(i64::from(count) * 1000);
-        self.saved_milli = left.max(self.saved_milli.min(0));
+        let left = self.balance_milli.saturating_sub(i64::from(count) * 1000);
+        self.balance_milli = left.max(self.balance_milli.min(0));
     }
 
     /// Takes `count` tokens, going into debt if necessary.
     pub fn overdraw(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
-        let left = self.saved_milli.saturating_sub(i64::from(count) * 1000);
-        self.saved_milli = left.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
+        let left = self.balance_milli.saturating_sub(i64::from(count) * 1000);
+        self.balance_milli = left.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
     }
 
     /// Returns `count` unused tokens to the bucket.
     pub fn refund(&mut self, count: u32) {
-        self.saved_milli = self
-            .saved_milli
+        self.balance_milli = self
+            .balance_milli
             .saturating_add(i64::from(count) * 1000)
             .min(self.per_second * 1000);
     }

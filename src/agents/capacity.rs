@@ -21,7 +21,7 @@ use crate::cluster::origin;
 const CANDIDATES_MAX: usize = 4_096;
 
 /// The number of records examined before yielding to other tasks.
-const STRIDE: usize = 1_024;
+const RECORDS_PER_YIELD: usize = 1_024;
 
 /// The pause after a pass, as a multiple of its duration, so that refused agents cause little work.
 const PAUSE_FACTOR: u64 = 9;
@@ -41,7 +41,7 @@ const REFUSAL_COUNTS_MS: u64 = 120_000;
 /// Candidates for removal, and the times of warnings. All times are boot time.
 #[derive(Debug, Default)]
 pub struct Capacity {
-    /// By enrollment token; `None` stands for the whole fleet.
+    /// Candidates by enrollment token. `None` stands for the whole fleet.
     candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, EvictionCandidates>>,
     next_warning_ms: AtomicU64,
     next_token_warning_ms: AtomicU64,
@@ -111,7 +111,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
         if candidates.oldest.len() > CANDIDATES_MAX {
             candidates.oldest.pop_last();
         }
-        if examined % STRIDE == STRIDE - 1 {
+        if examined % RECORDS_PER_YIELD == RECORDS_PER_YIELD - 1 {
             tokio::task::yield_now().await;
             let now_ms = server.clock.boot_ms();
             candidates.next_pass_ms = now_ms + now_ms.saturating_sub(began_ms) * PAUSE_FACTOR;
@@ -123,7 +123,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     candidates.oldest.pop_first().map(|(_, uid)| uid)
 }
 
-/// The fleet time at which an agent disconnected; `None` if it must stay or has another token.
+/// Returns the fleet time at which an agent disconnected, or `None` if it must stay or has another token.
 ///
 /// The agents of a failed node stay until retention marks them as disconnected, because they are about to return.
 fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {

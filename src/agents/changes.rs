@@ -177,7 +177,8 @@ impl Changes {
         self.deliveries.notify_one();
     }
 
-    fn fold(&self, effect: &Effect) -> (bool, bool) {
+    /// Adds an effect to the sets. Returns whether it affects desired configurations and deliveries, respectively.
+    fn record_effect(&self, effect: &Effect) -> (bool, bool) {
         let mut state = self.state.lock();
         match effect {
             Effect::SessionMoved { uid, from, fence } if *from == self.node => {
@@ -224,7 +225,7 @@ impl EffectSink for Changes {
     fn publish(&self, _index: u64, effects: Vec<Effect>) {
         let (mut desired, mut deliveries) = (false, false);
         for effect in &effects {
-            let (affects_desired, affects_deliveries) = self.fold(effect);
+            let (affects_desired, affects_deliveries) = self.record_effect(effect);
             desired |= affects_desired;
             deliveries |= affects_deliveries;
             match effect {

@@ -21,7 +21,7 @@ use super::source::MessageSource;
 use super::{capacity, transitions};
 use crate::telemetry::names;
 
-/// The first reply of a connection waits this long for its claim; some clients give up after a second.
+/// How long the first reply on a connection waits for the claim. Some clients give up after a second.
 pub(super) const CLAIM_WAIT: Duration = Duration::from_millis(250);
 
 /// Attempts per claim. After that, the agent's next message starts a new claim.

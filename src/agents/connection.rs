@@ -37,7 +37,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
 
 /// Close code for a socket whose agents were all forgotten, or whose token is gone (RFC 6455: policy violation).
-const POLICY: u16 = 1008;
+const POLICY_VIOLATION: u16 = 1008;
 
 /// The range of the jitter, in seconds, added to the one-second retry delay of an unanswered poll.
 const POLL_LATER_SPREAD: u64 = 4;
@@ -267,13 +267,13 @@ impl AgentConnection for AgentSocket {
     async fn next_push(&mut self) -> Option<Push> {
         match self.wake.take()? {
             Wakeup::Revoked => Some(Push::Close {
-                code: POLICY,
+                code: POLICY_VIOLATION,
                 reason: "the enrollment token was revoked",
             }),
             Wakeup::Detached(uid) => {
                 self.carried.remove(&uid);
                 self.carried.is_empty().then_some(Push::Close {
-                    code: POLICY,
+                    code: POLICY_VIOLATION,
                     reason: "the agent was forgotten",
                 })
             }

@@ -21,8 +21,9 @@ use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
 use super::labels;
 use crate::view::redact;
 
-/// Bytes of a long error that are redacted before the final truncation, which could separate a
-/// secret from its key.
+/// The size to which a long error is shortened before redaction.
+///
+/// Redaction precedes the final truncation, which could separate a secret from its key.
 const SEARCHED_BYTES_MAX: usize = 8 * 1024;
 
 /// The maximum size of a hash that an agent reports. SHA-512 is the longest in use.
@@ -31,7 +32,7 @@ const HASH_BYTES_MAX: usize = 64;
 /// The total size of custom capability names in a record. The session keeps the complete list.
 const CUSTOM_CAPABILITIES_BYTES_MAX: usize = 384;
 
-/// A host name has up to 253 bytes; types, versions and health statuses are shorter.
+/// The maximum size of an agent's name. A host name has up to 253 bytes.
 const NAME_BYTES_MAX: usize = 256;
 const TYPE_BYTES_MAX: usize = 128;
 const SHORT_TEXT_BYTES_MAX: usize = 64;
@@ -90,7 +91,7 @@ pub fn update(
     (update, encoded)
 }
 
-/// The hash under which the body of an effective configuration will be kept.
+/// Returns the hash under which the body of an effective configuration will be stored.
 pub fn body_hash(effective: &wire::EffectiveConfig) -> BodyHash {
     Bodies::hash(&encode(effective))
 }
@@ -143,7 +144,7 @@ fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) ->
     }
 }
 
-/// A status number that this version does not know is kept as unset (C-314).
+/// Converts a configuration status. An unknown status number is treated as unset (C-314).
 fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
     ConfigReport {
         hash: clip_bytes(&status.last_remote_config_hash),

@@ -32,7 +32,7 @@ struct Budgets {
 pub struct ReservedKib(u16);
 
 impl ReservedKib {
-    /// Whether the agent was asked and has not answered.
+    /// Whether a full state request is still unanswered.
     pub fn is_open(self) -> bool {
         self.0 != 0
     }
@@ -147,8 +147,11 @@ mod tests {
         for size in [100_000, 1 << 20, 20 << 20] {
             let mut budgets = Budgets::new(200, 8 << 20, 0);
             let (bytes, _) = request_states(size, 20, &mut budgets);
-            let most = 21 * (8 << 20) + size;
-            assert!((most / 2..=most).contains(&bytes), "{size}: {bytes}");
+            let bytes_max = 21 * (8 << 20) + size;
+            assert!(
+                (bytes_max / 2..=bytes_max).contains(&bytes),
+                "{size}: {bytes}"
+            );
         }
     }
 

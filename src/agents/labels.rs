@@ -12,7 +12,7 @@ use ampora_proto::wire;
 use ampora_raft::fleet::sizes::label_bytes;
 use ampora_raft::records::Label;
 
-/// All labels of a record together: 64 attributes of 64 bytes, with their framing.
+/// The maximum total size of the labels of a record: 64 attributes of 64 bytes, with their framing.
 pub const LABELS_BYTES_MAX: usize = 4_416;
 
 /// The maximum size of a label value.

@@ -136,14 +136,14 @@ fn ms(duration: Duration) -> u64 {
 /// Whether `node` is the only member and the only registered node.
 fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
     let members = status.voters.iter().chain(&status.learners);
-    members.copied().all(|member| member == node) && fleet.nodes().all(|known| known.id == node)
+    members.copied().all(|member| member == node) && fleet.nodes().all(|record| record.id == node)
 }
 
 /// Whether the epoch has ended. This is final, even if the local fleet lags behind.
 fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet
         .node(node)
-        .is_some_and(|known| known.epoch > epoch || (known.epoch == epoch && !known.live))
+        .is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
 }
 
 /// Renews the lease until `stop` is cancelled.
@@ -284,17 +284,17 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
 
 /// Tries to register a new epoch.
 async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Option<Epoch> {
-    let known = consensus.view().fleet.node(node).cloned();
-    let Some(known) = known else {
+    let record = consensus.view().fleet.node(node).cloned();
+    let Some(record) = record else {
         tracing::debug!("this node was removed from the cluster");
         return None;
     };
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
-        name: known.name.clone(),
-        version: known.version.clone(),
-        opamp_address: known.opamp_address.clone(),
-        admin_address: known.admin_address.clone(),
+        name: record.name.clone(),
+        version: record.version.clone(),
+        opamp_address: record.opamp_address.clone(),
+        admin_address: record.admin_address.clone(),
     });
     match consensus.propose(origin.clone(), proposal).await {
         Ok(committed) => {

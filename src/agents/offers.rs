@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 
 use crate::collector::variables;
 
-/// A few dozen versions of the largest size (1 MiB); fleets run far fewer at a time.
+/// The size of the cache: 64 versions of the largest size (1 MiB). Fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// An encoded offer, or the reason why there is none.
@@ -54,7 +54,7 @@ pub enum OfferError {
 }
 
 impl OfferCache {
-    /// The encoded `remote_config` field for a version, with its variables replaced.
+    /// Returns the encoded `remote_config` field for a version, with its variables replaced.
     ///
     /// # Errors
     /// Fails when the body is missing, unreadable or damaged; the agent is then not offered anything.

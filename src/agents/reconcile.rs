@@ -44,7 +44,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
-                // A rollout clears failures before the step that retries them, and this view may have that step.
+                // A rollout clears failures before it retries them, and this view may already contain the retry.
                 // Clearing a failure after the retry would repeat the offer.
                 clear_failures(&server);
                 let Some(record) = view.fleet.agent_record(*uid) else {
@@ -65,7 +65,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// Lets sessions offer the versions again whose failures the fleet has cleared.
+/// Lets sessions offer a failed version again after the fleet has cleared its failure.
 fn clear_failures(server: &AgentServer) {
     for (uid, hash) in server.changes.take_cleared_failures() {
         if let Some(agent) = server.registry.get(uid) {

@@ -302,8 +302,8 @@ fn record_description(
     }
     // Capabilities are not recorded until the agent has a description.
     let recorded = record.filter(|record| record.is_described());
-    let known = recorded.map(|record| &record.description);
-    let Some(description) = update.description.as_ref().or(known) else {
+    let recorded_description = recorded.map(|record| &record.description);
+    let Some(description) = update.description.as_ref().or(recorded_description) else {
         return;
     };
     let full = hash_description(description, capabilities);
@@ -392,7 +392,7 @@ fn hash_health(tree: &wire::ComponentHealth) -> u64 {
     hasher.finish()
 }
 
-/// The recursion is bounded by the decoder's nesting limit of 100.
+/// Hashes a health tree recursively. The depth is bounded by the decoder's nesting limit of 100.
 fn hash_tree(tree: &wire::ComponentHealth, hasher: &mut DefaultHasher) {
     (tree.healthy, &tree.status, &tree.last_error).hash(hasher);
     for attribute in &tree.attributes {

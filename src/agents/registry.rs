@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 
 use super::agent::{Agent, ConnectionState};
 
-/// Enough to make contention rare, and few enough to iterate quickly.
+/// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
 type Shard = RwLock<BTreeMap<InstanceUid, Arc<Agent>>>;
@@ -51,7 +51,7 @@ impl Registry {
         &self.shards[usize::from(uid.as_bytes()[15]) % SHARDS]
     }
 
-    /// The agent, when it is served here.
+    /// Returns the agent if this node serves it.
     pub fn get(&self, uid: InstanceUid) -> Option<Arc<Agent>> {
         self.shard(uid).read().get(&uid).cloned()
     }
@@ -90,13 +90,13 @@ impl Registry {
             .flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>())
     }
 
-    /// The transport over which the agent is connected here.
+    /// Returns the transport over which the agent is connected to this node.
     pub fn transport(&self, uid: InstanceUid) -> Option<Transport> {
         self.get(uid)?
             .with(|state| state.ownership.is_connected().then_some(state.transport))
     }
 
-    /// All uids, shard by shard.
+    /// Returns all uids, shard by shard.
     pub fn uids(&self) -> Vec<InstanceUid> {
         self.shards
             .iter()

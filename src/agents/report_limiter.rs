@@ -70,7 +70,12 @@ impl ReportLimiter {
 mod tests {
     use super::*;
 
-    fn sent(limiter: &mut ReportLimiter, bytes: usize, at_ms: u64, may_burst: bool) -> u32 {
+    fn send_until_limited(
+        limiter: &mut ReportLimiter,
+        bytes: usize,
+        at_ms: u64,
+        may_burst: bool,
+    ) -> u32 {
         let mut count = 0;
         while limiter.allows(at_ms, may_burst) {
             limiter.charge(bytes, at_ms);
@@ -82,10 +87,10 @@ mod tests {
     #[test]
     fn reserve_allows_one_burst_and_refills_slowly() {
         let mut limiter = ReportLimiter::default();
-        assert_eq!(sent(&mut limiter, 100, 0, true), 302_000);
-        assert_eq!(sent(&mut limiter, 100, 1_000, true), 2_500);
+        assert_eq!(send_until_limited(&mut limiter, 100, 0, true), 302_000);
+        assert_eq!(send_until_limited(&mut limiter, 100, 1_000, true), 2_500);
         assert_eq!(
-            sent(&mut limiter, 4096, 10 * RESERVE_MS, true),
+            send_until_limited(&mut limiter, 4096, 10 * RESERVE_MS, true),
             256 + 18_750
         );
     }
@@ -93,10 +98,16 @@ mod tests {
     #[test]
     fn small_reports_are_bounded_by_number_and_large_ones_by_bytes() {
         let mut limiter = ReportLimiter::default();
-        assert_eq!(sent(&mut limiter, 100, 0, false), UPDATES_PER_SECOND);
-        assert_eq!(sent(&mut limiter, 100, 500, false), UPDATES_PER_SECOND / 2);
         assert_eq!(
-            sent(&mut limiter, 4096, 10_000, false),
+            send_until_limited(&mut limiter, 100, 0, false),
+            UPDATES_PER_SECOND
+        );
+        assert_eq!(
+            send_until_limited(&mut limiter, 100, 500, false),
+            UPDATES_PER_SECOND / 2
+        );
+        assert_eq!(
+            send_until_limited(&mut limiter, 4096, 10_000, false),
             BYTES_PER_SECOND / 4096
         );
     }

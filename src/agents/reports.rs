@@ -42,7 +42,7 @@ struct PendingUpdate {
 #[derive(Clone, Copy, Debug)]
 struct LastProposed {
     at_ms: u64,
-    /// The healthy bit, once one was proposed.
+    /// The last proposed value of `Health::healthy`, if any.
     healthy: Option<bool>,
 }
 
@@ -216,13 +216,13 @@ impl PendingReports {
         self.pending.is_empty() && self.in_flight.is_empty()
     }
 
-    /// When the next update is due.
+    /// Returns the time at which the next update is due.
     pub fn next_due_ms(&self) -> Option<u64> {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 }
 
-/// The failure that the status of `later` would replace.
+/// Returns the failure in `earlier` that the status of `later` would replace.
 fn hidden_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
     let failed = earlier.config.as_ref()?;
     let hidden = failed.status == ConfigStatus::Failed
@@ -230,13 +230,13 @@ fn hidden_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigRe
     hidden.then(|| failed.clone())
 }
 
-/// The bad health in `earlier`, if `later` records a new offer.
+/// Returns the bad health in `earlier`, if `later` records a new offer.
 fn unhealthy_before_offer(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<Box<Health>> {
     let health = earlier.health.as_ref().filter(|health| !health.healthy)?;
     differs(later.sent_hash.as_ref(), earlier.sent_hash.as_ref()).then(|| Box::new(health.clone()))
 }
 
-/// Later values replace earlier ones, field by field.
+/// Merges two updates. Later values replace earlier ones, field by field.
 fn merged(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
     AgentUpdate {
         description: later.description.or(earlier.description),
@@ -344,8 +344,9 @@ fn turns_unhealthy(
     was_healthy == Some(true) && is_unhealthy
 }
 
-/// Whether the update ends bad health that a rollout excuses. If it waited, the next problem could be merged with it
-/// and excused too.
+/// Whether the update ends bad health that began before an offer, which a rollout does not count as a failure.
+///
+/// This is urgent: if the update waited, a new problem could be merged with it and would not be counted either.
 fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
     let health = record.health.as_ref().zip(update.health.as_ref());
     health.is_some_and(|(old, new)| old.precedes_offer && new.healthy)

@@ -205,7 +205,7 @@ impl AgentServer {
             .then_some(session.fence)
     }
 
-    /// The session of an agent that another live node owns.
+    /// Returns the agent's session if another live node owns it.
     pub fn owned_elsewhere(&self, uid: InstanceUid) -> Option<Session> {
         let view = self.consensus.view();
         let session = view.fleet.valid_session(view.fleet.agent_record(uid)?)?;

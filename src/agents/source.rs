@@ -13,7 +13,7 @@ use crate::telemetry::refusals::refused_with;
 /// The sender of a message.
 #[derive(Clone, Debug)]
 pub struct MessageSource {
-    /// The way on which the message reached this node.
+    /// How the message reached this node.
     pub channel: Channel,
     /// The address of the client, if it is known.
     pub client: Option<IpAddr>,
@@ -21,12 +21,12 @@ pub struct MessageSource {
     pub token: Option<Arc<str>>,
 }
 
-/// The way on which a message reaches a node.
+/// The path by which a message reaches a node.
 #[derive(Clone, Debug)]
 pub enum Channel {
     /// A WebSocket, with the handle that wakes its task.
     Socket(ConnectionKey, Arc<SocketWakeup>),
-    /// A poll of this node.
+    /// A poll that the agent sent directly to this node.
     Polling {
         /// Whether the poll was forwarded to the owner, which did not answer.
         is_owner_silent: bool,

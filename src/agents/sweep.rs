@@ -13,7 +13,7 @@ use super::server::AgentServer;
 /// The interval between sweeps.
 const PERIOD: Duration = Duration::from_secs(300);
 
-/// A younger file may belong to a report that is still on its way to the log.
+/// The minimum age of a deleted file. A younger file may belong to a report that is not committed yet.
 const AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The total size of a node's bodies. Above it the oldest are deleted, and requested from their

@@ -1,7 +1,7 @@
 //! Remembers the sessions that this node recently took from other live nodes.
 //!
 //! If the previous owner takes a session back within a minute, two agents share the uid, and the
-//! one on this node gets a new one. The entries also limit how fast a session can bounce between
+//! agent on this node gets a new uid. The entries also limit how fast a session can bounce between
 //! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -84,7 +84,7 @@ impl Clock for OffsetClock {
     }
 }
 
-/// Renewals of one node, as the leader's ticks would carry them.
+/// Renews the lease of one node by proposing ticks, as the leader would.
 struct TickRenewals {
     consensus: Consensus,
     node: NodeId,
@@ -119,13 +119,13 @@ async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<Node
     fenced
 }
 
-/// The nodes 1, 2 and so on.
+/// Agent servers that share one log, numbered from 1.
 pub(crate) struct TestNodes {
     pub(crate) consensus: Consensus,
     pub(crate) servers: Vec<Arc<AgentServer>>,
     clock: Arc<OffsetClock>,
     /// The lease renewal task of each node.
-    alive: Mutex<Vec<Tasks>>,
+    renewal_tasks: Mutex<Vec<Tasks>>,
     _dir: tempfile::TempDir,
 }
 
@@ -161,7 +161,7 @@ impl TestNodes {
             consensus,
             servers: Vec::new(),
             clock,
-            alive: Mutex::default(),
+            renewal_tasks: Mutex::default(),
             _dir: dir,
         };
         nodes.propose(Proposal::Initialize { lineage: 1 }).await;
@@ -198,7 +198,7 @@ impl TestNodes {
         tasks.spawn(reconcile::drive(server.clone(), tasks.stopping()));
         tasks.spawn(delivery::drive_deliveries(server.clone(), tasks.stopping()));
         tasks.spawn(delivery::drive_marks(server.clone(), tasks.stopping()));
-        self.alive.lock().push(spawn_renewals(&server));
+        self.renewal_tasks.lock().push(spawn_renewals(&server));
         self.servers.push(server);
     }
 
@@ -251,14 +251,14 @@ impl TestNodes {
 
     /// Stops the node's lease renewals, as a partition would.
     pub(crate) async fn cut_off(&self, number: usize) {
-        let tasks = self.alive.lock()[number - 1].clone();
+        let tasks = self.renewal_tasks.lock()[number - 1].clone();
         tasks.stop();
         assert!(tasks.finished(TIMEOUT).await);
     }
 
     /// Resumes the node's lease renewals.
     pub(crate) fn reconnect(&self, number: usize) {
-        self.alive.lock()[number - 1] = spawn_renewals(self.node(number));
+        self.renewal_tasks.lock()[number - 1] = spawn_renewals(self.node(number));
     }
 
     /// Advances time, renewing only the other nodes, until node `number` is declared dead.
@@ -284,7 +284,7 @@ impl TestNodes {
         panic!("node {number} was not declared dead");
     }
 
-    /// The valid session of an agent.
+    /// Returns the valid session of an agent.
     pub(crate) fn session(&self, uid: InstanceUid) -> Option<Session> {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid)?;
@@ -301,7 +301,7 @@ impl Drop for TestNodes {
         for server in &self.servers {
             server.tasks.stop();
         }
-        for tasks in &*self.alive.lock() {
+        for tasks in &*self.renewal_tasks.lock() {
             tasks.stop();
         }
     }
@@ -336,7 +336,7 @@ impl TestAgent {
         }
     }
 
-    /// The same agent over another socket, maybe to another node.
+    /// Returns the same agent on a new socket to `server`.
     pub(crate) fn reconnect_to(&self, server: &Arc<AgentServer>, connection: u64) -> Self {
         let mut client = Self::new(server, 0, connection);
         client.uid = self.uid;

@@ -7,7 +7,7 @@ use super::Api;
 /// The age of the last scheduled backup, and its limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackupAge {
-    /// The age of the fleet if there is no backup, so that restarts do not hide a schedule that never worked.
+    /// The backup's age. Without a backup, this is the fleet's age, so that restarts do not hide a broken schedule.
     pub(super) age: Duration,
     pub(super) max: Duration,
 }
@@ -21,7 +21,7 @@ impl BackupAge {
         Some(Self { age, max })
     }
 
-    /// Returns for how long the backup has been too old.
+    /// Returns the time by which the backup is overdue, or `None` if it is recent enough.
     pub(super) fn overdue(self) -> Option<Duration> {
         self.age.checked_sub(self.max)
     }

@@ -21,12 +21,12 @@ impl BodyLimiter {
     /// Counts a body until the returned guard is dropped. Returns `None` if a limit is reached.
     pub(super) fn begin(self: &Arc<Self>, token: &Arc<str>) -> Option<BodySlot> {
         let mut counts = self.0.lock();
-        let all: usize = counts.values().sum();
-        let own = counts.get(token).copied().unwrap_or(0);
-        if all >= BODIES_MAX || own >= BODIES_PER_TOKEN_MAX {
+        let total: usize = counts.values().sum();
+        let for_token = counts.get(token).copied().unwrap_or(0);
+        if total >= BODIES_MAX || for_token >= BODIES_PER_TOKEN_MAX {
             return None;
         }
-        counts.insert(Arc::clone(token), own + 1);
+        counts.insert(Arc::clone(token), for_token + 1);
         Some(BodySlot {
             body_limiter: Arc::clone(self),
             token: Arc::clone(token),

@@ -22,7 +22,7 @@ impl Ingress {
     }
 }
 
-/// This node as the client addressed it.
+/// The scheme and authority with which the client addressed this node.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestedUrl {
     pub(super) is_https: bool,

@@ -1,4 +1,4 @@
-//! `GET /capacity`: compares the usage of each resource with its limit, on the node that is closest to it.
+//! `GET /capacity`: reports the usage and limit of each resource, for the node that is closest to the limit.
 
 use axum::Json;
 use axum::extract::State;
@@ -145,8 +145,8 @@ pub(crate) async fn show(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<Capacity>, Problem> {
-    let starting = || ProposeError::Unavailable("the node is starting".to_owned());
-    let usage = api.backend.usage().await.ok_or_else(starting)?;
+    let starting_error = || ProposeError::Unavailable("the node is starting".to_owned());
+    let usage = api.backend.usage().await.ok_or_else(starting_error)?;
     let (mut readings, mut incomplete) = (Vec::new(), Vec::new());
     for (node, result) in usage {
         match result {
@@ -167,12 +167,13 @@ pub(crate) async fn show(
     }
     let items = RESOURCES
         .iter()
-        .map(|resource| item(resource, &readings))
+        .map(|resource| highest_usage(resource, &readings))
         .collect();
     Ok(Json(Capacity { items, incomplete }))
 }
 
-fn item(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
+/// Returns the item for a resource, using the reading that is closest to its limit.
+fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
     let share = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
     let readings = readings
         .iter()

@@ -128,20 +128,20 @@ impl AgentCounts {
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
-    let mut all = snapshots::operations();
-    all.extend(join::operations());
-    all.extend(join_tokens::operations());
-    all.extend(members::operations());
-    all.extend(leader::operations());
-    all.push(leases::operation());
-    all.push(sessions::operation());
-    all.push(
+    let mut specs = snapshots::operations();
+    specs.extend(join::operations());
+    specs.extend(join_tokens::operations());
+    specs.extend(members::operations());
+    specs.extend(leader::operations());
+    specs.push(leases::operation());
+    specs.push(sessions::operation());
+    specs.push(
         Operation::get("/api/v1/cluster", "show_cluster", "Get the cluster status")
             .description("Also works without a leader.")
             .query::<NoQuery>()
             .response::<Cluster>(200, "The responding node's view of the cluster"),
     );
-    all
+    specs
 }
 
 /// `GET /cluster`.
@@ -242,9 +242,9 @@ async fn count_agents(
     let (mut counts, mut agents) = (BTreeMap::new(), AgentCounts::default());
     let mut after = None;
     loop {
-        let mut seen = 0;
+        let mut visited = 0;
         for record in view.fleet.agent_records(after).take(STRIDE) {
-            seen += 1;
+            visited += 1;
             after = Some(record.uid);
             agents.add(view, record, presenter.state(record));
             if let Some(session) = record.session
@@ -253,7 +253,7 @@ async fn count_agents(
                 *counts.entry(session.node).or_default() += 1;
             }
         }
-        if seen < STRIDE {
+        if visited < STRIDE {
             return (counts, agents);
         }
         tokio::task::yield_now().await;

@@ -74,7 +74,7 @@ fn file(name: &str, gzip: &'static [u8], request: &HeaderMap) -> Result<Response
     } else {
         // The tag is weak because it stands for both encodings.
         let tag = format!("W/\"{}\"", hex::encode(&Sha256::digest(gzip)[..16]));
-        is_cached = list(request, header::IF_NONE_MATCH).any(|known| known == tag);
+        is_cached = list(request, header::IF_NONE_MATCH).any(|cached_tag| cached_tag == tag);
         response = response
             .header(header::CACHE_CONTROL, "no-cache")
             .header(header::ETAG, tag);

@@ -173,7 +173,14 @@ pub(crate) async fn create(
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
     let (choice, chosen) = form.target.resolve(&api).await?;
     let index = api.index().await?;
-    let recipients = Recipients::of(&index, &chosen, choice.waits(), &action, requires).await;
+    let recipients = Recipients::of(
+        &index,
+        &chosen,
+        choice.waits_for_disconnected(),
+        &action,
+        requires,
+    )
+    .await;
     // A repeated request gets its first result, even if more agents match by now.
     let key = write
         .origin

@@ -81,13 +81,13 @@ pub(crate) struct EnrollmentTokenBody {
 
 const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 
-const ALL: &str = "/api/v1/enrollment-tokens";
+const COLLECTION_PATH: &str = "/api/v1/enrollment-tokens";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(
-            ALL,
+            COLLECTION_PATH,
             "list_enrollment_tokens",
             "List enrollment tokens by ID",
         )
@@ -95,7 +95,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         .response::<EnrollmentTokenList>(200, "A page of results"),
         Operation::write(
             Method::POST,
-            ALL,
+            COLLECTION_PATH,
             "create_enrollment_token",
             "Create an enrollment token",
         )

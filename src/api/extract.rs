@@ -59,7 +59,7 @@ pub(crate) struct WriteRequest {
     pub(crate) origin: Origin,
     /// The client's address.
     pub(crate) client: ClientAddr,
-    /// The name of the calling cluster, if another one makes the request.
+    /// The name of the calling cluster, if the request comes from another cluster.
     pub(crate) invited: Option<Arc<str>>,
 }
 
@@ -94,17 +94,17 @@ impl WriteRequest {
         Ok(committed)
     }
 
-    /// Returns the outcome of this request if it is a repetition, for handlers whose checks would now refuse it.
+    /// Returns the stored outcome if this request is a replay. Handlers use it to skip checks that would now fail.
     ///
     /// # Errors
     ///
     /// Returns 409 if the idempotency key was used for another request.
     pub(crate) fn earlier_outcome(&self, fleet: &Fleet) -> Result<Option<Outcome>, Problem> {
-        let Some(given) = &self.origin.idempotency else {
+        let Some(supplied) = &self.origin.idempotency else {
             return Ok(None);
         };
-        match fleet.row(&RowKey::Idempotency(Arc::clone(&given.key))) {
-            Some(Row::Idempotency(row)) if row.digest == given.digest => {
+        match fleet.row(&RowKey::Idempotency(Arc::clone(&supplied.key))) {
+            Some(Row::Idempotency(row)) if row.digest == supplied.digest => {
                 Ok(Some(row.outcome.clone()))
             }
             Some(_) => Err(Rejection::KeyReused.into()),

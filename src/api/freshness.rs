@@ -53,12 +53,12 @@ pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Respons
 /// Returns the value of `consistent` and the URI without it, as handlers reject unknown parameters.
 fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     let query = uri.query().unwrap_or_default();
-    let is_ours = |part: &&str| part.split('=').next() == Some(CONSISTENT);
-    if !query.split('&').any(|part| is_ours(&part)) {
+    let is_consistent = |part: &&str| part.split('=').next() == Some(CONSISTENT);
+    if !query.split('&').any(|part| is_consistent(&part)) {
         return Ok((false, uri.clone()));
     }
     let mut consistent = false;
-    for part in query.split('&').filter(is_ours) {
+    for part in query.split('&').filter(is_consistent) {
         consistent = match part.split_once('=') {
             Some((_, "true")) => true,
             Some((_, "false")) => false,
@@ -71,7 +71,10 @@ fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
             }
         };
     }
-    let rest: Vec<&str> = query.split('&').filter(|part| !is_ours(part)).collect();
+    let rest: Vec<&str> = query
+        .split('&')
+        .filter(|part| !is_consistent(part))
+        .collect();
     let path = match rest.is_empty() {
         true => uri.path().to_owned(),
         false => format!("{}?{}", uri.path(), rest.join("&")),
@@ -88,7 +91,7 @@ mod tests {
     use super::*;
 
     fn split(uri: &str) -> Option<(bool, String)> {
-        let parts = split_consistent(&uri.parse().expect("a valid URI")).ok()?;
+        let parts = split_consistent(&uri.parse().expect("the URI should be valid")).ok()?;
         Some((parts.0, parts.1.to_string()))
     }
 
@@ -110,9 +113,9 @@ mod tests {
             ("/a?consistent=yes", None),
             ("/a?consistent", None),
         ];
-        for (uri, wanted) in cases {
-            let wanted = wanted.map(|(consistent, uri)| (consistent, uri.to_owned()));
-            assert_eq!(split(uri), wanted, "{uri}");
+        for (uri, expected) in cases {
+            let expected = expected.map(|(consistent, uri)| (consistent, uri.to_owned()));
+            assert_eq!(split(uri), expected, "{uri}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Computes fleet gauges when metrics are scraped.
 //!
-//! Only one scrape counts at a time. Counting uses at most 10% of the time at any scrape rate.
+//! Only one scrape computes them at a time. Counting uses at most 10% of the time at any scrape rate.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::telemetry::names;
 const STRIDE: usize = 64;
 
 /// Counting may use at most `1 / SHARE` of the time.
-const SHARE: u64 = 10;
+const TIME_DIVISOR: u64 = 10;
 
 /// The earliest boot time, in milliseconds, at which the gauges may be recomputed.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ pub(super) async fn sample(api: &Api) {
     count_all(api).await;
     let ended_ms = api.backend.now().boot_ms;
     let took_ms = ended_ms.saturating_sub(began_ms);
-    *next_ms = ended_ms + took_ms * (SHARE - 1);
+    *next_ms = ended_ms + took_ms * (TIME_DIVISOR - 1);
 }
 
 async fn count_all(api: &Api) {

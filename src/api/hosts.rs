@@ -45,10 +45,10 @@ impl Hosts {
         authority
             .into_iter()
             .chain(headers)
-            .all(|name| self.has(name))
+            .all(|name| self.allows_name(name))
     }
 
-    fn has(&self, name: &str) -> bool {
+    fn allows_name(&self, name: &str) -> bool {
         let Self::Named(names) = self else {
             return true;
         };
@@ -79,9 +79,12 @@ mod tests {
     fn allows(hosts: &Hosts, uri: &str, headers: &[&str]) -> bool {
         let mut map = HeaderMap::new();
         for host in headers {
-            map.append(header::HOST, HeaderValue::from_str(host).expect("a value"));
+            map.append(
+                header::HOST,
+                HeaderValue::from_str(host).expect("the host should be a valid header"),
+            );
         }
-        hosts.allows(&uri.parse().expect("a valid URI"), &map)
+        hosts.allows(&uri.parse().expect("the URI should be valid"), &map)
     }
 
     #[test]

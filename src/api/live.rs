@@ -16,7 +16,7 @@ use crate::live::state::StateContext;
 use crate::live::trend::Trend;
 use crate::tasks::Tasks;
 
-/// The number of queries that scan the index at the same time. Agents need the other cores.
+/// The maximum number of queries that scan the index at the same time. Agents need the other cores.
 const SCANS_MAX: usize = 2;
 
 /// The state that a node derives from the fleet for operators.
@@ -24,7 +24,7 @@ pub(super) struct LiveState {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
     scans: Arc<Semaphore>,
     /// Counts and suggestions run one at a time, which leaves a permit of `scans` for lists.
-    count_turn: Arc<Semaphore>,
+    count_limiter: Arc<Semaphore>,
     pub(super) bus: EventBus,
     pub(super) faults: FaultCache,
     pub(super) trend: Mutex<Trend>,
@@ -35,7 +35,7 @@ impl LiveState {
         Self {
             index: Arc::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
-            count_turn: Arc::new(Semaphore::new(1)),
+            count_limiter: Arc::new(Semaphore::new(1)),
             bus: EventBus::new(),
             faults: FaultCache::default(),
             trend: Mutex::default(),
@@ -55,7 +55,7 @@ impl Api {
         }
     }
 
-    /// Returns the index with every entry that this node had applied before the call.
+    /// Returns the agent index, updated with every log entry that this node had applied before the call.
     pub(super) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let needed = self.backend.view().applied_index;
         let mut index = Arc::clone(&self.live.index).lock_owned().await;
@@ -74,8 +74,8 @@ impl Api {
 
     /// Returns a handle for counting, whose scans never take all permits.
     pub(super) fn for_counts(mut self) -> Self {
-        let turn = || Arc::clone(&self.live.count_turn);
-        self.scan_turn.get_or_insert_with(turn);
+        let limiter = || Arc::clone(&self.live.count_limiter);
+        self.scan_limiter.get_or_insert_with(limiter);
         self
     }
 
@@ -84,11 +84,12 @@ impl Api {
         &self,
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        let turn = OptionFuture::from(self.scan_turn.clone().map(Semaphore::acquire_owned)).await;
+        let limiter_permit =
+            OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
         let permit = Arc::clone(&self.live.scans).acquire_owned().await;
         let index = self.index().await?;
         blocking(move || {
-            let _permits = (turn, permit);
+            let _permits = (limiter_permit, permit);
             query(index)
         })
         .await

@@ -77,8 +77,8 @@ pub struct Api {
     calls: Arc<Semaphore>,
     /// One permit per event stream.
     streams: Arc<Semaphore>,
-    /// Set for queries that scan the agents one at a time: those of other clusters, and counts.
-    scan_turn: Option<Arc<Semaphore>>,
+    /// If set, lets only one query scan the agents at a time. Used for counts and for requests from other clusters.
+    scan_limiter: Option<Arc<Semaphore>>,
     regions: Arc<regions::RegionRegistry>,
     snapshots: Arc<cluster::snapshots::Snapshots>,
     /// Failed authentication attempts by client.
@@ -109,7 +109,7 @@ impl Api {
             backend,
             live: Arc::new(live::LiveState::new()),
             streams: Arc::new(Semaphore::new(settings.limits.streams)),
-            scan_turn: None,
+            scan_limiter: None,
             regions: Arc::default(),
             journal,
             settings: Arc::new(settings),

@@ -17,9 +17,9 @@ pub const LIMIT_MAX: usize = 1000;
 /// The version of the token format.
 const VERSION: u8 = 1;
 /// Bytes in a token besides the key: version, list, filter hash and checksum.
-const OVERHEAD: usize = 1 + 1 + FILTER + CHECKSUM;
-const FILTER: usize = 8;
-const CHECKSUM: usize = 4;
+const OVERHEAD: usize = 1 + 1 + FILTER_BYTES + CHECKSUM_BYTES;
+const FILTER_BYTES: usize = 8;
+const CHECKSUM_BYTES: usize = 4;
 /// Maximum token length. The longest key is a 63-byte name, or an ID and a UID.
 const TOKEN_CHARS_MAX: usize = 256;
 
@@ -69,7 +69,7 @@ pub enum ListKind {
 #[derive(Clone, Copy, Debug)]
 pub struct PageRequest {
     list: ListKind,
-    filter: [u8; FILTER],
+    filter: [u8; FILTER_BYTES],
     /// The maximum number of items.
     pub limit: usize,
 }
@@ -124,7 +124,7 @@ impl PageRequest {
         bytes.extend([VERSION, self.list as u8]);
         bytes.extend(self.filter);
         bytes.extend(key);
-        let sum: [u8; CHECKSUM] = digest_prefix(&Sha256::digest(&bytes));
+        let sum: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(&bytes));
         bytes.extend(sum);
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -148,17 +148,17 @@ impl PageRequest {
         if bytes.len() < OVERHEAD {
             return Err(refuse("the token is malformed"));
         }
-        let (body, sum) = bytes.split_at(bytes.len() - CHECKSUM);
-        let expected: [u8; CHECKSUM] = digest_prefix(&Sha256::digest(body));
+        let (body, sum) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
+        let expected: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(body));
         if sum != expected || body[0] != VERSION {
             return Err(refuse("the token is malformed"));
         }
-        if body[1] != self.list as u8 || body[2..2 + FILTER] != self.filter {
+        if body[1] != self.list as u8 || body[2..2 + FILTER_BYTES] != self.filter {
             return Err(refuse(
                 "the token was issued for another list or other filters",
             ));
         }
-        Ok(Some(body[2 + FILTER..].to_vec()))
+        Ok(Some(body[2 + FILTER_BYTES..].to_vec()))
     }
 
     /// Returns the error for a malformed key, which only a forged token can contain.

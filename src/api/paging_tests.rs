@@ -53,7 +53,7 @@ impl ListEndpoint {
     }
 
     /// Reads all current items directly from the fleet.
-    fn all(self, app: &TestApp) -> BTreeSet<String> {
+    fn current_items(self, app: &TestApp) -> BTreeSet<String> {
         let fleet = app.memory.view().fleet;
         match self {
             ListEndpoint::Agents => fleet
@@ -86,8 +86,8 @@ impl ListEndpoint {
         }
     }
 
-    async fn act(self, app: &TestApp, act: Mutation) {
-        match (self, act) {
+    async fn mutate(self, app: &TestApp, mutation: Mutation) {
+        match (self, mutation) {
             (ListEndpoint::Agents, Mutation::Add(n)) => drop(app.agent(u128::from(n) + 1, &[])),
             (ListEndpoint::Agents, Mutation::Remove(n)) => remove_agent(app, n).await,
             (ListEndpoint::Configurations, Mutation::Add(n)) => {
@@ -193,10 +193,10 @@ async fn check(
     } else {
         app.version("edge", "first: 1\n").await;
         for n in initial {
-            list.act(&app, Mutation::Add(*n)).await;
+            list.mutate(&app, Mutation::Add(*n)).await;
         }
     }
-    let mut always_present = list.all(&app);
+    let mut always_present = list.current_items(&app);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut token: Option<String> = None;
     let (path, field, name) = list.path();
@@ -209,7 +209,10 @@ async fn check(
             .get(&format!("{path}&limit={limit}{next}"))
             .await
             .ok(200);
-        let items = body[field].as_array().expect("a list").clone();
+        let items = body[field]
+            .as_array()
+            .expect("the field should be an array")
+            .clone();
         assert!(items.len() <= limit);
         for item in &items {
             *seen.entry(text(item.pointer(name))).or_default() += 1;
@@ -219,9 +222,9 @@ async fn check(
             None => break,
         }
         assert_eq!(items.len(), limit, "only the last page is short");
-        for act in mutations.pop().unwrap_or_default() {
-            list.act(&app, act).await;
-            let now = list.all(&app);
+        for mutation in mutations.pop().unwrap_or_default() {
+            list.mutate(&app, mutation).await;
+            let now = list.current_items(&app);
             always_present.retain(|item| now.contains(item));
         }
     }
@@ -234,12 +237,12 @@ async fn check(
 }
 
 fn text(item: Option<&Value>) -> String {
-    let item = item.expect("a name");
+    let item = item.expect("the item should have a key");
     item.as_str()
         .map_or_else(|| item.to_string(), str::to_owned)
 }
 
-fn act() -> impl Strategy<Value = Mutation> {
+fn any_mutation() -> impl Strategy<Value = Mutation> {
     let number = 0..40_u8;
     prop_oneof![
         number.clone().prop_map(Mutation::Add),
@@ -254,9 +257,9 @@ proptest! {
     fn unchanged_items_are_returned_exactly_once(
         initial in prop::collection::btree_set(0..40_u8, 0..25),
         limit in 1..8_usize,
-        mutations in prop::collection::vec(prop::collection::vec(act(), 0..4), 0..20),
+        mutations in prop::collection::vec(prop::collection::vec(any_mutation(), 0..4), 0..20),
     ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("the runtime should start");
         let initial: Vec<u8> = initial.into_iter().collect();
         for list in LISTS {
             runtime.block_on(check(list, &initial, limit, mutations.clone()));

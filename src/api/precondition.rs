@@ -11,9 +11,9 @@ use super::problem::{Code, Problem};
 ///
 /// Returns 400 for an invalid entity tag, and 412 for `If-Match: *` on a missing resource.
 pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Option<u64>, Problem> {
-    let tag = single(headers, &header::IF_MATCH)?;
-    let none = single(headers, &header::IF_NONE_MATCH)?;
-    match (tag, none) {
+    let tag = single_header(headers, &header::IF_MATCH)?;
+    let if_none_match = single_header(headers, &header::IF_NONE_MATCH)?;
+    match (tag, if_none_match) {
         (None, None) => Ok(None),
         (Some("*"), None) if current.is_some() => Ok(current),
         (Some("*"), None) => Err(Problem::at(
@@ -49,7 +49,10 @@ fn refuse(pointer: &str, detail: &str) -> Problem {
     Problem::at(Code::InvalidParameter, pointer, detail)
 }
 
-fn single<'a>(headers: &'a HeaderMap, name: &http::HeaderName) -> Result<Option<&'a str>, Problem> {
+fn single_header<'a>(
+    headers: &'a HeaderMap,
+    name: &http::HeaderName,
+) -> Result<Option<&'a str>, Problem> {
     let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else {
         return Ok(None);

@@ -170,7 +170,7 @@ fn management_routes() -> Vec<Route> {
     ]
 }
 
-/// Counts and events of the whole fleet.
+/// Returns the routes for counts and events of the whole fleet.
 fn live_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     vec![
@@ -274,7 +274,7 @@ fn cluster_routes() -> Vec<Route> {
     ]
 }
 
-/// Browser sessions.
+/// Returns the routes for browser sessions.
 fn session_routes() -> Vec<Route> {
     let (path, links) = ("/api/v1/session", "/api/v1/session/links");
     vec![
@@ -285,7 +285,7 @@ fn session_routes() -> Vec<Route> {
     ]
 }
 
-/// Tokens of operators and agents.
+/// Returns the routes for API tokens, enrollment tokens and onboarding.
 fn access_routes() -> Vec<Route> {
     let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![

@@ -206,9 +206,9 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
         ),
         (&json!(2), &json!(1))
     );
-    let shown = app.get("/configurations/edge/versions/1").await.ok(200);
+    let redacted = app.get("/configurations/edge/versions/1").await.ok(200);
     let post = app.write(Method::POST, "/configurations/edge/versions");
-    let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": shown["files"][0]["body"]}]});
+    let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": redacted["files"][0]["body"]}]});
     let refused = post.json(&form).send().await;
     refused.problem(422, "validation_failed");
 }

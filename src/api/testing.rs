@@ -58,7 +58,7 @@ struct MemoryState {
     json: BTreeMap<BodyHash, Value>,
     presence: BTreeMap<InstanceUid, Presence>,
     batch: u64,
-    randoms: u8,
+    random_calls: u8,
     journals: Vec<Arc<crate::live::Journal>>,
     fails: Option<ProposeError>,
     health: Option<NodeHealth>,
@@ -227,8 +227,8 @@ impl Backend for MemoryBackend {
 
     fn random(&self) -> [u8; 16] {
         let mut state = self.state.lock();
-        state.randoms = state.randoms.wrapping_add(1);
-        [state.randoms; 16]
+        state.random_calls = state.random_calls.wrapping_add(1);
+        [state.random_calls; 16]
     }
 
     fn health(&self) -> NodeHealth {

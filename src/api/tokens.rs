@@ -82,20 +82,23 @@ pub(crate) struct TokenBody {
     token: Option<String>,
 }
 
-const ALL: &str = "/api/v1/tokens";
+const COLLECTION_PATH: &str = "/api/v1/tokens";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_tokens", "List API tokens by ID")
+        Operation::get(COLLECTION_PATH, "list_tokens", "List API tokens by ID")
             .query::<TokenListQuery>()
             .response::<TokenList>(200, "A page of results"),
-        Operation::write(Method::POST, ALL, "create_token", "Create an API token")
-            .description("The secret is returned only in this response.")
-            .json_body::<NewToken>(
-                &json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}),
-            )
-            .response::<TokenBody>(201, "The token"),
+        Operation::write(
+            Method::POST,
+            COLLECTION_PATH,
+            "create_token",
+            "Create an API token",
+        )
+        .description("The secret is returned only in this response.")
+        .json_body::<NewToken>(&json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
+        .response::<TokenBody>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/tokens/{id}",
@@ -271,7 +274,7 @@ fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
     let sessions = view.fleet.browser_sessions(&token.id);
     let now_ms = view.fleet.deadline_ms(now.fleet_ms);
     TokenBody {
-        browser_sessions: sessions.map_or(0, |all| all.active(now_ms).count()),
+        browser_sessions: sessions.map_or(0, |stored| stored.active(now_ms).count()),
         created_at: rfc3339(token.created_ms),
         created_by: note.map(|note| note.created_by.clone()),
         expired,

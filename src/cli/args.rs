@@ -70,8 +70,8 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
         None => CONNECTION_HELP.to_owned(),
     };
     let mut command = command.after_help(help).mut_args(|arg| {
-        let is_shown = !CONNECTION_OPTIONS.contains(&arg.get_id().as_str());
-        if is_shown { arg } else { arg.hide(true) }
+        let is_visible = !CONNECTION_OPTIONS.contains(&arg.get_id().as_str());
+        if is_visible { arg } else { arg.hide(true) }
     });
     for name in subcommand_names(&command) {
         command = command.mut_subcommand(name, hide_connection_options);

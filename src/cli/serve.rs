@@ -117,7 +117,7 @@ async fn reload(
     std::future::pending().await
 }
 
-/// The keys that differ and cannot be changed while the node runs.
+/// Returns the keys that differ and cannot be changed while the node runs.
 fn restart_keys(before: &Config, after: &Config) -> Vec<&'static str> {
     config::keys()
         .filter(|key| key.name != "log.level" && key.display(before) != key.display(after))

@@ -56,7 +56,7 @@ pub struct SimulateAgents {
     /// Continue after a lost connection without sending the full state again, as newer clients do
     #[arg(long)]
     pub resume: bool,
-    /// Label that each agent reports, such as env=dev, or host.name=web-{#} with its number; may be repeated
+    /// Label that each agent reports, such as env=dev; {#} becomes the agent's number; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     pub label: Vec<(String, String)>,
     /// Random seed; the same seed produces the same agents

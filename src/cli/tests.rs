@@ -16,7 +16,9 @@ fn connection_options_are_hidden_in_the_help_of_client_commands() {
     let mut help = |words: &[&str]| {
         let mut current = &mut command;
         for word in words {
-            current = current.find_subcommand_mut(word).expect("a command");
+            current = current
+                .find_subcommand_mut(word)
+                .expect("the subcommand exists");
         }
         current.render_long_help().to_string()
     };
@@ -56,7 +58,7 @@ fn serve_takes_its_sources_from_flags() {
         ..
     }) = Cli::try_parse_from(argv)
     else {
-        panic!("serve");
+        panic!("expected `serve`");
     };
     let process = ProcessContext {
         environment: BTreeMap::from([("AMPORA_NODE__ID".to_owned(), "2".to_owned())]),
@@ -98,7 +100,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
         set,
         ..Sources::default()
     })
-    .expect("a configuration");
+    .expect("the settings are valid");
     let text = format_loaded(&loaded);
     assert!(
         text.contains(
@@ -106,19 +108,19 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
         ),
         "{text}"
     );
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let path = dir.path().join("a.yaml");
-    std::fs::write(&path, &text).expect("a file");
+    std::fs::write(&path, &text).expect("cannot write the file");
     let reloaded = config::load(&Sources {
         file: Some(path),
         ..Sources::default()
     });
-    assert_eq!(reloaded.expect("a configuration").config, loaded.config);
+    assert_eq!(reloaded.expect("the output loads").config, loaded.config);
 }
 
 fn exit_code_and_error(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
-    let cli = Cli::try_parse_from(words).expect("words that parse");
+    let cli = Cli::try_parse_from(words).expect("the arguments are valid");
     let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,
@@ -130,7 +132,7 @@ fn exit_code_and_error(argv: &[&str]) -> String {
         is_output_terminal: false,
         dashboard: Default::default(),
     };
-    let error = run(cli, &process).expect_err("a failure");
+    let error = run(cli, &process).expect_err("the command should fail");
     format!("{:?} {error}", error.exit_code())
 }
 

@@ -68,9 +68,9 @@ pub async fn resolve_identity(
     peer_service: &Arc<impl PeerHandler>,
 ) -> Result<Bootstrap, BootstrapError> {
     if let Some(identity) = stored {
-        let all = peering.addresses();
-        if !all.is_empty() || peering.shared_key().is_some() {
-            let peer_address = all.iter().find(|(node, _)| **node != identity.node);
+        let addresses = peering.addresses();
+        if !addresses.is_empty() || peering.shared_key().is_some() {
+            let peer_address = addresses.iter().find(|(node, _)| **node != identity.node);
             let peer_address = peer_address.map(|(_, address)| &**address);
             peering
                 .open(Some(identity.node), peer_address, peer_service)
@@ -147,11 +147,11 @@ pub(super) fn endpoints(
     newcomer: &JoiningNode,
 ) -> BTreeMap<NodeId, PeerEndpoint> {
     let others = joined.members.iter().map(|member| {
-        let known = PeerEndpoint {
+        let endpoint = PeerEndpoint {
             address: member.address.clone(),
             key: member.key,
         };
-        (member.node, known)
+        (member.node, endpoint)
     });
     let own = PeerEndpoint {
         address: newcomer.address.clone(),
@@ -169,7 +169,7 @@ fn read_token<'a>(
         JoinBy::Token(text) => Ok((DecodedJoinToken::decode(text.expose())?, None)),
         JoinBy::Address(address) => {
             let path = file.ok_or(JoinError::NoToken)?;
-            let text = read(path).map_err(|source| JoinError::File {
+            let text = read_token_file(path).map_err(|source| JoinError::File {
                 path: path.to_owned(),
                 source,
             })?;
@@ -178,7 +178,7 @@ fn read_token<'a>(
     }
 }
 
-fn read(path: &Path) -> io::Result<String> {
+fn read_token_file(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     let file = std::fs::File::open(path)?;
     file.take(FILE_BYTES_MAX).read_to_string(&mut text)?;

@@ -39,7 +39,7 @@ pub struct NodeIdentity {
 pub struct RunningNode {
     /// The process ID.
     pub pid: u32,
-    /// The Raft id.
+    /// The node ID.
     pub node_id: u64,
     /// The program's version.
     pub version: String,
@@ -175,13 +175,13 @@ mod tests {
     fn id_is_chosen_once_and_kept() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(
-            NodeIdentity::read(dir.path(), Some(4)).expect("fresh"),
+            NodeIdentity::read(dir.path(), Some(4)).expect("a new directory is valid"),
             None
         );
         let four = NodeIdentity::founder(Some(4));
-        four.write(dir.path()).expect("kept");
+        four.write(dir.path()).expect("the identity is stored");
         assert_eq!(
-            NodeIdentity::read(dir.path(), None).expect("kept"),
+            NodeIdentity::read(dir.path(), None).expect("readable"),
             Some(four)
         );
         let refused = NodeIdentity::read(dir.path(), Some(5)).expect_err("another node");
@@ -202,7 +202,7 @@ mod tests {
             node: NodeId(7),
             cluster: Some(0xa1),
         };
-        member.write(dir.path()).expect("kept");
+        member.write(dir.path()).expect("the identity is stored");
         let read = NodeIdentity::read(dir.path(), Some(7)).expect("read");
         assert_eq!(read, Some(member));
         for bad in [

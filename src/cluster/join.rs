@@ -114,10 +114,10 @@ pub async fn request_join(
     retry_for: Duration,
 ) -> Result<JoinAccepted, JoinError> {
     let token_key = token.key()?;
-    let (since, mut pause, mut tries) = (SystemClock.micros(), PAUSE, 0);
+    let (started, mut pause, mut attempts) = (SystemClock.micros(), PAUSE, 0);
     loop {
         let response = try_members(token, &token_key, first_address, newcomer).await;
-        tries += 1;
+        attempts += 1;
         let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) =
             response
         else {
@@ -130,8 +130,8 @@ pub async fn request_join(
                 ..
             }
         );
-        let must_give_up = !is_temporary || SystemClock.elapsed(since) >= retry_for;
-        if tries > 1 && must_give_up {
+        let must_give_up = !is_temporary || SystemClock.elapsed(started) >= retry_for;
+        if attempts > 1 && must_give_up {
             return Err(error);
         }
         tracing::warn!(%error, again_in_seconds = pause.as_secs(), "could not join the cluster yet");
@@ -196,9 +196,9 @@ async fn try_members(
     newcomer: &JoiningNode,
 ) -> Result<JoinAccepted, JoinError> {
     let addresses = token.addresses.iter().map(|address| &**address);
-    let mut tried: Vec<FailedJoin<'_>> = Vec::new();
+    let mut failures: Vec<FailedJoin<'_>> = Vec::new();
     for address in first_address.into_iter().chain(addresses) {
-        if tried.iter().any(|before| before.address == address) {
+        if failures.iter().any(|failure| failure.address == address) {
             continue;
         }
         // Verify the cluster before changing anything in it.
@@ -219,14 +219,14 @@ async fn try_members(
             }
             Ok(Some(_)) => {}
             Ok(None) => {
-                tried.push(FailedJoin::temporary(
+                failures.push(FailedJoin::temporary(
                     address,
                     "it belongs to no cluster yet",
                 ));
                 continue;
             }
             Err(error) => {
-                tried.push(FailedJoin::from_error(address, &error));
+                failures.push(FailedJoin::from_error(address, &error));
                 continue;
             }
         }
@@ -243,18 +243,18 @@ async fn try_members(
         {
             Ok(JoinResponse::Joined(joined)) => return Ok(joined),
             Ok(JoinResponse::Refused { code, text }) if &*code == "unavailable" => {
-                tried.push(FailedJoin::temporary(address, &text));
+                failures.push(FailedJoin::temporary(address, &text));
             }
             Ok(JoinResponse::Refused { code, text }) => {
                 return Err(JoinError::Refused { code, text });
             }
-            Err(error) => tried.push(FailedJoin::from_error(address, &error)),
+            Err(error) => failures.push(FailedJoin::from_error(address, &error)),
         }
     }
-    Err(join_error(&tried))
+    Err(join_error(&failures))
 }
 
-/// Returns the hello of a node that is not known to be a member.
+/// Builds a `Hello` without a node ID, for a caller that may not be a member.
 pub(super) fn hello_request(cluster: u128) -> Hello {
     Hello {
         version: env!("CARGO_PKG_VERSION").into(),

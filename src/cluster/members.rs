@@ -27,7 +27,7 @@ const LEAVING_CHECKS_MAX: u32 = 12;
 
 /// The time limit for a role change, which may take a leadership transfer and two entries.
 const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-const SETTLE_POLL: Duration = Duration::from_millis(10);
+const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state that the leader keeps between checks.
 #[derive(Debug, Default)]
@@ -73,8 +73,8 @@ pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole
         if waited >= ROLE_CHANGE_TIMEOUT {
             return false;
         }
-        tokio::time::sleep(SETTLE_POLL).await;
-        waited += SETTLE_POLL;
+        tokio::time::sleep(ROLE_POLL_INTERVAL).await;
+        waited += ROLE_POLL_INTERVAL;
     }
 }
 
@@ -88,7 +88,7 @@ pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
     }
 }
 
-/// Runs until `stop`.
+/// Applies planned membership changes whenever this node is the leader. Runs until `stop` is cancelled.
 pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -142,8 +142,8 @@ fn membership_view(
     voters_max: u32,
 ) -> MembershipView {
     let lag = status.matched.iter().map(|(node, index)| {
-        let behind = status.committed_index.saturating_sub(*index);
-        (*node, behind)
+        let entries_behind = status.committed_index.saturating_sub(*index);
+        (*node, entries_behind)
     });
     MembershipView {
         now: voters(status, fleet),

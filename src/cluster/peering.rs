@@ -130,10 +130,10 @@ impl Peering {
     /// never been opened.
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
-        let all = self.book.all();
-        let addresses = all
+        let entries = self.book.all();
+        let addresses = entries
             .iter()
-            .map(|(node, known)| (*node, known.address.clone()));
+            .map(|(node, endpoint)| (*node, endpoint.address.clone()));
         addresses.collect()
     }
 
@@ -164,18 +164,18 @@ impl Peering {
         if self.advertise.is_none() && ip.is_unspecified() && peer_address.is_none() {
             return Err(PeeringError::NotAdvertisable(self.listen));
         }
-        let real = self.listen_on(own, peer_service).await?;
+        let bound = self.listen_on(own, peer_service).await?;
         let address: Arc<str> = match (&self.advertise, peer_address) {
             (Some(configured), _) => configured.as_str().into(),
             (None, Some(peer_address)) if ip.is_unspecified() => {
                 let ip = own_address(peer_address, ip)
                     .await
-                    .ok_or(PeeringError::NotAdvertisable(real))?;
-                SocketAddr::new(ip, real.port()).to_string().into()
+                    .ok_or(PeeringError::NotAdvertisable(bound))?;
+                SocketAddr::new(ip, bound.port()).to_string().into()
             }
-            (None, _) => real.to_string().into(),
+            (None, _) => bound.to_string().into(),
         };
-        tracing::info!(%real, advertised = %address, "the peer listener is open");
+        tracing::info!(real = %bound, advertised = %address, "the peer listener is open");
         *opened = Some(address.clone());
         Ok(address)
     }
@@ -186,12 +186,12 @@ impl Peering {
         own: Option<NodeId>,
         peer_service: &Arc<impl PeerHandler>,
     ) -> Result<SocketAddr, PeeringError> {
-        let known = own.and_then(|own| self.book.of(own));
-        let port = known.and_then(|known| known.address.rsplit(':').next()?.parse().ok());
+        let entry = own.and_then(|own| self.book.of(own));
+        let port = entry.and_then(|entry| entry.address.rsplit(':').next()?.parse().ok());
         if let Some(port) = port.filter(|_| self.listen.port() == 0) {
-            let before = SocketAddr::new(self.listen.ip(), port);
-            if let Ok(real) = self.listen_at(before, peer_service).await {
-                return Ok(real);
+            let previous = SocketAddr::new(self.listen.ip(), port);
+            if let Ok(bound) = self.listen_at(previous, peer_service).await {
+                return Ok(bound);
             }
         }
         let listen = self.listen_at(self.listen, peer_service).await;
@@ -228,11 +228,11 @@ impl Peering {
     }
 
     /// Replaces the known peers and saves them for the next start. Blocks briefly.
-    pub fn set_peers(&self, known: BTreeMap<NodeId, PeerEndpoint>) {
-        if *self.book.all() == known {
+    pub fn set_peers(&self, endpoints: BTreeMap<NodeId, PeerEndpoint>) {
+        if *self.book.all() == endpoints {
             return;
         }
-        self.book.set(known);
+        self.book.set(endpoints);
         self.trust_known_peers();
         if let Err(error) = self.book.save(&self.data_dir) {
             tracing::error!(%error, "the peer addresses could not be saved");
@@ -240,8 +240,8 @@ impl Peering {
     }
 
     fn trust_known_peers(&self) {
-        let all = self.book.all();
-        let members = all.iter().map(|(node, known)| (known.key, *node));
+        let entries = self.book.all();
+        let members = entries.iter().map(|(node, entry)| (entry.key, *node));
         self.trust.set_members(&members.collect());
     }
 
@@ -251,18 +251,18 @@ impl Peering {
         let view = consensus.view();
         let status = consensus.status();
         let members = || status.voters.iter().chain(&status.learners);
-        let mut known = known(&view.fleet);
-        let fleet_has_peers = !known.is_empty();
-        self.apply_address_changes(&mut known);
+        let mut endpoints = fleet_endpoints(&view.fleet);
+        let fleet_has_peers = !endpoints.is_empty();
+        self.apply_address_changes(&mut endpoints);
         let before = self.book.all();
         for (node, leaving) in &*before {
-            if !known.contains_key(node)
+            if !endpoints.contains_key(node)
                 && (!fleet_has_peers || members().any(|member| member == node))
             {
-                known.insert(*node, leaving.clone());
+                endpoints.insert(*node, leaving.clone());
             }
         }
-        self.set_peers(known);
+        self.set_peers(endpoints);
         // Include spent and expired tokens, so that their holders get a precise error.
         let tokens = view.fleet.join_tokens();
         let bearers: BTreeSet<_> = tokens.map(|token| token.hash).collect();
@@ -274,14 +274,14 @@ impl Peering {
     }
 
     /// Applies each announced address until the fleet records a change for that member.
-    fn apply_address_changes(&self, known: &mut BTreeMap<NodeId, PeerEndpoint>) {
+    fn apply_address_changes(&self, endpoints: &mut BTreeMap<NodeId, PeerEndpoint>) {
         self.moved.lock().retain(|node, moved| {
-            let member = known
+            let member = endpoints
                 .get_mut(node)
-                .filter(|known| known.address == moved.from);
+                .filter(|entry| entry.address == moved.from);
             let is_pending = member.is_some();
-            if let Some(known) = member {
-                known.address = moved.to.clone();
+            if let Some(entry) = member {
+                entry.address = moved.to.clone();
             }
             is_pending
         });
@@ -289,9 +289,9 @@ impl Peering {
 
     /// Records the address that a member announced, if `key` is its key. Blocks briefly.
     fn set_address(&self, node: NodeId, key: KeyHash, address: Arc<str>) {
-        let mut known = BTreeMap::clone(&self.book.all());
-        let member = known.get_mut(&node).filter(|known| known.key == key);
-        let Some(member) = member.filter(|known| known.address != address) else {
+        let mut endpoints = BTreeMap::clone(&self.book.all());
+        let member = endpoints.get_mut(&node).filter(|entry| entry.key == key);
+        let Some(member) = member.filter(|entry| entry.address != address) else {
             return;
         };
         tracing::info!(peer.id = node.0, from = %member.address, to = %address, "a member has a new address");
@@ -308,7 +308,7 @@ impl Peering {
             );
         }
         member.address = address;
-        self.set_peers(known);
+        self.set_peers(endpoints);
     }
 
     /// Records the address that a member announced, on a blocking thread.
@@ -330,11 +330,11 @@ impl Peering {
         let book = self.book.all();
         let moved = book
             .iter()
-            .filter(|(id, known)| **id != node && self.initial.get(*id) != Some(*known));
-        let moved = moved.map(|(id, known)| MemberAddress {
+            .filter(|(id, entry)| **id != node && self.initial.get(*id) != Some(*entry));
+        let moved = moved.map(|(id, entry)| MemberAddress {
             node: *id,
-            key: known.key,
-            address: known.address.clone(),
+            key: entry.key,
+            address: entry.address.clone(),
         });
         moved.chain(own).collect()
     }
@@ -342,8 +342,11 @@ impl Peering {
     /// Returns the keys of all members, including this node.
     #[must_use]
     pub fn keys(&self) -> BTreeMap<NodeId, KeyHash> {
-        let all = self.book.all();
-        all.iter().map(|(node, known)| (*node, known.key)).collect()
+        let entries = self.book.all();
+        entries
+            .iter()
+            .map(|(node, entry)| (*node, entry.key))
+            .collect()
     }
 
     /// Spawns a task that is cancelled by [`Peering::stop`].
@@ -394,15 +397,15 @@ impl Peering {
 }
 
 /// Returns address book entries for the fleet's peers.
-fn known(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
-    let known = fleet.peers().map(|peer| {
-        let known = PeerEndpoint {
+fn fleet_endpoints(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
+    let entries = fleet.peers().map(|peer| {
+        let endpoint = PeerEndpoint {
             address: peer.address.clone(),
             key: peer.key,
         };
-        (peer.id, known)
+        (peer.id, endpoint)
     });
-    known.collect()
+    entries.collect()
 }
 
 /// Returns the local address of the route to `peer_address`, without sending a packet.

@@ -21,7 +21,7 @@ use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash,
 const FILE: &str = "moving.json";
 
 /// The files of the old cluster. The key stays, because it identifies the node in the new cluster.
-const OLD: [&str; 4] = ["store", "bodies", "history", "identity.json"];
+const OLD_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
 
 /// An error in completing a move.
 #[derive(Debug, thiserror::Error)]
@@ -61,11 +61,11 @@ impl PendingMove {
     /// Creates a pending move from the response to a join request.
     #[must_use]
     pub fn to(joined: &JoinAccepted, newcomer: &JoiningNode, wall_ms: u64) -> Self {
-        let all = endpoints(joined, newcomer).into_iter();
-        let members = all.map(|(node, known)| StoredMember {
+        let entries = endpoints(joined, newcomer).into_iter();
+        let members = entries.map(|(node, endpoint)| StoredMember {
             node_id: node.0,
-            address: known.address,
-            key: known.key,
+            address: endpoint.address,
+            key: endpoint.key,
         });
         Self {
             node_id: joined.node.0,
@@ -101,11 +101,11 @@ impl PendingMove {
         }
         let moving: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
         let archive_dir = data_dir.join(format!("set-aside-{}", moving.noted_ms));
-        let is_begun = archive_dir.is_dir();
-        if !is_begun {
+        let archive_exists = archive_dir.is_dir();
+        if !archive_exists {
             std::fs::create_dir(&archive_dir)?;
         }
-        for name in OLD {
+        for name in OLD_FILES {
             let (from, to) = (data_dir.join(name), archive_dir.join(name));
             // If the target exists, it was moved before a crash, and the source is already new.
             if !to.try_exists()? && from.try_exists()? {
@@ -120,11 +120,11 @@ impl PendingMove {
 
     fn install(self, data_dir: &Path) -> Result<(), MoveError> {
         let others = self.members.into_iter().map(|other| {
-            let known = PeerEndpoint {
+            let endpoint = PeerEndpoint {
                 address: other.address,
                 key: other.key,
             };
-            (NodeId(other.node_id), known)
+            (NodeId(other.node_id), endpoint)
         });
         let book = AddressBook::new();
         book.set(others.collect::<BTreeMap<_, _>>());
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    fn alone() -> tempfile::TempDir {
+    fn standalone_dir() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("store")).unwrap();
         std::fs::write(dir.path().join("store/rows"), "old").unwrap();
@@ -180,14 +180,14 @@ mod tests {
 
     #[test]
     fn nothing_changes_without_a_pending_move() {
-        let dir = alone();
+        let dir = standalone_dir();
         assert_eq!(PendingMove::finish(dir.path()).unwrap(), None);
         assert!(path_exists(&dir.path().join("store/rows")));
     }
 
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
-        let dir = alone();
+        let dir = standalone_dir();
         PendingMove::to(&joined(), &newcomer(), 5)
             .save(dir.path())
             .unwrap();
@@ -207,14 +207,14 @@ mod tests {
 
     #[test]
     fn a_crash_half_way_is_finished_by_the_next_start() {
-        let dir = alone();
+        let dir = standalone_dir();
         PendingMove::to(&joined(), &newcomer(), 5)
             .save(dir.path())
             .unwrap();
-        let note = std::fs::read(dir.path().join(FILE)).unwrap();
+        let saved_move = std::fs::read(dir.path().join(FILE)).unwrap();
         let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
         // Simulate a crash after the new identity was written, but before the file was removed.
-        std::fs::write(dir.path().join(FILE), note).unwrap();
+        std::fs::write(dir.path().join(FILE), saved_move).unwrap();
         assert_eq!(
             PendingMove::finish(dir.path()).unwrap(),
             Some(aside.clone())

@@ -27,14 +27,14 @@ pub struct MembershipView {
     pub leader: NodeId,
     /// The nodes that an operator has demoted, including those that still vote.
     pub demoted: BTreeSet<NodeId>,
-    /// `cluster.voters`, odd.
+    /// The value of `cluster.voters`, which is odd.
     pub voters_max: usize,
 }
 
 /// A planned membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Add a node that has joined as a learner.
+    /// Add a newly joined node as a learner.
     AddLearner(NodeId),
     /// Replace the set of voters.
     SetVoters(BTreeSet<NodeId>),
@@ -44,7 +44,7 @@ pub enum MembershipChange {
     TransferLeadership,
 }
 
-/// The next step, if there is one.
+/// Returns the next membership change, if one is needed.
 #[must_use]
 pub fn next(members: &MembershipView) -> Option<MembershipChange> {
     let is_member =

@@ -230,8 +230,8 @@ mod tests {
             voters: [1, 2, 3].map(NodeId).into(),
             ..RaftStatus::default()
         };
-        let why = |status: &RaftStatus, away: &[u64]| {
-            no_leader(status, &away.iter().copied().map(NodeId).collect())
+        let why = |status: &RaftStatus, unreachable: &[u64]| {
+            no_leader(status, &unreachable.iter().copied().map(NodeId).collect())
         };
         assert_eq!(
             why(&status, &[2, 3]),
@@ -255,8 +255,9 @@ mod tests {
         }
     }
 
-    fn removing(all: &Voters, node: u64) -> Result<(), String> {
-        all.may_lose(NodeId(node), &format!("removing node {node}"))
+    fn removing(cluster: &Voters, node: u64) -> Result<(), String> {
+        cluster
+            .may_lose(NodeId(node), &format!("removing node {node}"))
             .map_err(|error| error.to_string())
     }
 
@@ -303,8 +304,9 @@ mod tests {
     #[test]
     fn only_a_live_voter_may_lead() {
         let three = voters(&[1, 2, 3], &[1, 2, 4]);
-        let lead = |all: &Voters, to: Option<u64>| {
-            all.may_lead(to.map(NodeId), Some(NodeId(1)))
+        let lead = |cluster: &Voters, to: Option<u64>| {
+            cluster
+                .may_lead(to.map(NodeId), Some(NodeId(1)))
                 .map_err(|error| error.to_string())
         };
         let refused = |why: &str| Err(why.to_owned());
@@ -345,19 +347,23 @@ mod tests {
     #[test]
     fn no_change_that_is_allowed_leaves_less_than_a_majority() {
         // Try every set of up to five voters, every live subset, and every voter to remove.
-        for all in 1u32..32 {
+        for voter_mask in 1u32..32 {
             for live in 0u32..32 {
                 let pick = |mask: u32| {
                     (0..5)
                         .filter(|n| mask & (1 << n) != 0)
                         .collect::<Vec<u64>>()
                 };
-                let now = voters(&pick(all), &pick(live));
-                for node in pick(all) {
-                    let after = all & !(1 << node);
-                    let lives = (after & live).count_ones() * 2 > after.count_ones();
-                    let had = (all & live).count_ones() * 2 > all.count_ones();
-                    assert_eq!(removing(&now, node).is_ok(), lives && had, "{now:?} {node}");
+                let now = voters(&pick(voter_mask), &pick(live));
+                for node in pick(voter_mask) {
+                    let after = voter_mask & !(1 << node);
+                    let has_quorum_after = (after & live).count_ones() * 2 > after.count_ones();
+                    let had_quorum = (voter_mask & live).count_ones() * 2 > voter_mask.count_ones();
+                    assert_eq!(
+                        removing(&now, node).is_ok(),
+                        has_quorum_after && had_quorum,
+                        "{now:?} {node}"
+                    );
                 }
             }
         }

@@ -1,8 +1,7 @@
 //! Rebuilds a member that has lost log entries: its store is set aside, and it restarts as an empty
 //! learner.
 //!
-//! The leader first removes it from the membership, because it may have acknowledged the lost
-//! entries.
+//! The leader first removes the node from the membership, because the node may have acknowledged the lost entries.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +27,7 @@ const STORE: &str = "store";
 
 /// The name prefix of a store that was set aside. Only the latest is kept, because the cluster has
 /// the data.
-const ASIDE: &str = "set-aside-store-";
+const ASIDE_PREFIX: &str = "set-aside-store-";
 
 /// The time limit for the leader to commit two membership changes and an entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -71,7 +70,7 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
-    let name = format!("{ASIDE}{}", marker.noted_ms);
+    let name = format!("{ASIDE_PREFIX}{}", marker.noted_ms);
     let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
     // If the target exists, the store was moved before a crash. The current one is new and has
     // acknowledged nothing.
@@ -88,7 +87,7 @@ fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if name.starts_with(ASIDE) && name != kept {
+        if name.starts_with(ASIDE_PREFIX) && name != kept {
             std::fs::remove_dir_all(entry.path())?;
         }
     }
@@ -133,7 +132,8 @@ pub async fn leave_membership(
     std::fs::File::open(data_dir)?.sync_all()
 }
 
-/// Returns `true` from [`schedule`] until [`finish`], across restarts, and if that cannot be determined.
+/// Returns `true` from [`schedule`] until [`finish`], even across restarts. Also returns `true` if the marker files
+/// cannot be checked.
 pub fn is_unfinished(data_dir: &Path) -> bool {
     let exists = |name| data_dir.join(name).try_exists().unwrap_or(true);
     exists(FILE) || exists(CATCHING_UP)
@@ -207,9 +207,11 @@ mod tests {
             schedule(dir, noted_ms).unwrap();
             set_aside(dir).unwrap();
         }
-        let all = std::fs::read_dir(dir).unwrap();
-        let names = all.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let aside: Vec<_> = names.filter(|name| name.starts_with(ASIDE)).collect();
+        let entries = std::fs::read_dir(dir).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let aside: Vec<_> = names
+            .filter(|name| name.starts_with(ASIDE_PREFIX))
+            .collect();
         assert_eq!(aside, ["set-aside-store-6"]);
     }
 }

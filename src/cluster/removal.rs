@@ -40,8 +40,8 @@ async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: Nod
         }
         let lineage = consensus.view().fleet.meta().lineage;
         let cluster = identity.cluster.unwrap_or(lineage);
-        let known = peering.addresses();
-        let others: Vec<NodeId> = known
+        let addresses = peering.addresses();
+        let others: Vec<NodeId> = addresses
             .into_keys()
             .filter(|id| *id != identity.node)
             .collect();
@@ -51,12 +51,12 @@ async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: Nod
         let call = PeerCall::Hello(hello_request(cluster));
         let responses =
             join_all(selected.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
-        let own = RemovalNotice {
+        let expected = RemovalNotice {
             cluster_id: cluster,
             node: identity.node,
         };
         let is_own =
-            |response| matches!(response, Ok(PeerAnswer::Removed(removed)) if removed == own);
+            |response| matches!(response, Ok(PeerAnswer::Removed(removed)) if removed == expected);
         if responses.into_iter().any(is_own) {
             tracing::error!(
                 node = identity.node.0,

@@ -51,7 +51,7 @@ pub trait Directory {
     /// Returns the address of this node, or `None` while its peer listener is closed.
     fn own_address(&self, node: NodeId) -> impl Future<Output = Option<Arc<str>>> + Send;
 
-    /// Announces the address `own` of `node` to a contact, and returns the new addresses that the contact knows.
+    /// Tells a contact that `node` listens at `own`. Returns the changed addresses that the contact knows.
     fn announce(
         &self,
         node: NodeId,

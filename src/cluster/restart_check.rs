@@ -28,7 +28,7 @@ const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time for which a node that has lost entries waits for a leader. Without a leader, the cluster may need this
 /// node's vote, because all nodes were restored or too many have failed.
-const LEADER_WITHIN: Duration = Duration::from_secs(15);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout for probing this node's own address for a duplicate process.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -105,7 +105,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     let mut is_only_process = mutants::is_active(Mutant::CopyAccepted);
     loop {
         let states = query_members(network, others).await;
-        // The original can also run while its lease has expired, for example before it registers again.
+        // The original process may be running even if its lease has expired, for example before it registers again.
         if !is_only_process && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
@@ -113,17 +113,17 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
             is_only_process = state.is_live;
         }
         let waited = Duration::from_millis(clock.boot_ms().saturating_sub(began_ms));
-        if let Some(finding) = decide(last_index, &states, waited) {
+        if let Some(decision) = decide(last_index, &states, waited) {
             let lost = states
                 .iter()
                 .any(|state| state.confirmed_index > last_index);
-            if lost && finding == RestartCheck::Resume {
+            if lost && decision == RestartCheck::Resume {
                 tracing::warn!(
                     last_index,
                     "this node has lost entries of the log that it had confirmed, and the cluster has no leader without it: it goes on with what it has"
                 );
             }
-            return finding;
+            return decision;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -145,7 +145,7 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
             confirmed_index,
         });
     }
-    (waited >= LEADER_WITHIN).then_some(RestartCheck::Resume)
+    (waited >= LEADER_TIMEOUT).then_some(RestartCheck::Resume)
 }
 
 async fn query_members(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
@@ -184,7 +184,7 @@ fn is_inconclusive(error: &io::Error) -> bool {
     )
 }
 
-/// Whether another process renews the lease of this node.
+/// Returns whether another process renews the lease of this node.
 async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS {
@@ -212,7 +212,7 @@ async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
 mod tests {
     use super::*;
 
-    const NOW: Duration = Duration::ZERO;
+    const NO_WAIT: Duration = Duration::ZERO;
 
     fn state(confirmed_index: u64, has_leader: bool) -> MemberState {
         MemberState {
@@ -225,10 +225,13 @@ mod tests {
     #[test]
     fn a_member_with_a_complete_log_resumes_immediately() {
         let resumes = Some(RestartCheck::Resume);
-        assert_eq!(decide(7, &[state(7, true), state(5, true)], NOW), resumes);
-        assert_eq!(decide(9, &[state(7, false)], NOW), resumes);
         assert_eq!(
-            decide(0, &[state(0, true)], NOW),
+            decide(7, &[state(7, true), state(5, true)], NO_WAIT),
+            resumes
+        );
+        assert_eq!(decide(9, &[state(7, false)], NO_WAIT), resumes);
+        assert_eq!(
+            decide(0, &[state(0, true)], NO_WAIT),
             resumes,
             "it has just joined"
         );
@@ -241,17 +244,17 @@ mod tests {
             confirmed_index: 7,
         };
         assert_eq!(
-            decide(6, &[state(3, true), state(7, false)], NOW),
+            decide(6, &[state(3, true), state(7, false)], NO_WAIT),
             Some(lost)
         );
         assert_eq!(decide(6, &[state(7, false)], FIRST_RESPONSE_TIMEOUT), None);
         let resumes = Some(RestartCheck::Resume);
-        assert_eq!(decide(6, &[state(7, false)], LEADER_WITHIN), resumes);
+        assert_eq!(decide(6, &[state(7, false)], LEADER_TIMEOUT), resumes);
     }
 
     #[test]
     fn a_member_resumes_soon_if_no_peer_responds() {
-        assert_eq!(decide(6, &[], NOW), None);
+        assert_eq!(decide(6, &[], NO_WAIT), None);
         assert_eq!(
             decide(6, &[], FIRST_RESPONSE_TIMEOUT),
             Some(RestartCheck::Resume)

@@ -19,7 +19,7 @@ use super::{origin, voters, wait_for_role};
 use crate::clock::SystemClock;
 use crate::entropy;
 
-/// The pause between two rounds of questions.
+/// The pause between two rounds of requests to the other seeds.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The time limit for a seed to report its state.
@@ -38,7 +38,7 @@ enum SeedState {
     Empty,
     /// It belongs to the cluster with this lineage.
     Member(u128),
-    /// It may hold data. The text says why this is not known.
+    /// It may hold data. The text explains why its state is unknown.
     Unknown(String),
 }
 
@@ -55,6 +55,7 @@ impl From<Hello> for SeedState {
 /// The next step of an empty node.
 #[derive(Debug, PartialEq, Eq)]
 enum Step<'a> {
+    /// Found a new cluster.
     Found,
     /// Join at one of these addresses.
     Join(Vec<&'a str>),
@@ -100,7 +101,7 @@ pub(super) async fn find_cluster(
     let mut rounds = 0_u64;
     loop {
         let others = seeds.iter().filter(|seed| !is_own(seed));
-        let others = join_all(others.map(|seed| ask(seed, shared))).await;
+        let others = join_all(others.map(|seed| query_seed(seed, shared))).await;
         let mut reasons = Vec::new();
         match next_step(seeds.first().is_some_and(is_own), &others) {
             Step::Found => return Ok(None),
@@ -133,7 +134,7 @@ pub(super) async fn find_cluster(
     }
 }
 
-async fn ask<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
+async fn query_seed<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
     let hello = Hello {
         cluster_id: None,
         ..join::hello_request(0)
@@ -151,8 +152,8 @@ async fn ask<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
 
 /// Prepares the admission of a node that knows the secret, and returns the hash of a join token for it.
 ///
-/// A member with the same address and another key has lost its disk. It is removed first, under the rules of
-/// `cluster remove`. Each step can be repeated at any member.
+/// If a member has the same address but a different key, that member has lost its disk. It is removed first, under the
+/// rules of `cluster remove`. Each step can be repeated on any member.
 ///
 /// # Errors
 /// Returns the reason why the node must ask again later.
@@ -169,14 +170,15 @@ pub async fn prepare_admission(
         .peers()
         .find(|peer| *peer.address == *address && peer.key != key);
     if let Some(node) = previous.map(|peer| peer.id) {
-        let now = voters(&status, &fleet);
-        if now.live.contains(&node) {
+        let current = voters(&status, &fleet);
+        if current.live.contains(&node) {
             return Err(format!("node {node} has this address and is still live"));
         }
-        now.may_lose(node, &format!("replacing node {node}"))
+        current
+            .may_lose(node, &format!("replacing node {node}"))
             .map_err(|error| error.to_string())?;
         let role = MemberRole::Learner;
-        let before = if now.voters.contains(&node) {
+        let before = if current.voters.contains(&node) {
             MemberRole::Voter
         } else {
             role

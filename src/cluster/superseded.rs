@@ -1,8 +1,10 @@
 //! Stops members of a cluster that was recovered without them.
 //!
-//! Such members can still be a majority of their old cluster, so a quorum proves nothing. The survivor keeps its key
-//! and answers them with a removal notice that names the new cluster. A member asks all peers before it starts, and
-//! later those that it has lost. It stores the notice, so that it also stays down while the survivor is away.
+//! Such members can still form a majority of their old cluster, so having a quorum does not rule out a recovery. The
+//! survivor keeps its key and answers them with a removal notice that names the new cluster.
+//!
+//! A member asks all peers before it starts. Afterwards it asks the peers that are not live, or all peers while it has
+//! no quorum. It stores the notice, so that it refuses to start even while the survivor is unreachable.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use super::join::hello_request;
 use super::peer::removal_at;
 use super::peering::Peering;
 
-/// The file that closes a data directory.
+/// The marker file that keeps a node from starting with this data directory.
 const FILE: &str = "superseded.json";
 
 /// The interval between rounds, and the timeout of each call.
@@ -43,7 +45,7 @@ impl Superseded {
         }
     }
 
-    /// Asks the selected peers, and stores their notice.
+    /// Asks the selected peers whether they have recovered the cluster, and stores the notice if one has.
     ///
     /// # Errors
     /// Fails if one of them has recovered the cluster.

@@ -34,7 +34,7 @@ const VERSION: u8 = 2;
 const VERSION_WITHOUT_KEY: u8 = 1;
 
 /// The size of the trailing checksum, which detects truncated or mistyped tokens.
-const SUM_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
 /// A decoded join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,8 +86,8 @@ impl DecodedJoinToken {
         let keys = self.keys.iter().take(KEYS_MAX);
         bytes.push(u8::try_from(keys.len()).unwrap_or(0));
         keys.for_each(|key| bytes.extend(key));
-        let sum = sum(&bytes);
-        bytes.extend(sum);
+        let checksum = checksum_of(&bytes);
+        bytes.extend(checksum);
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
@@ -97,17 +97,17 @@ impl DecodedJoinToken {
     /// Fails if the text is not a valid token of the current format.
     pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
         let text = text.trim();
-        let coded = text
+        let encoded = text
             .strip_prefix(PREFIX)
             .ok_or(JoinTokenError::MissingPrefix)?;
         if text.len() > TEXT_BYTES_MAX {
             return Err(JoinTokenError::Damaged);
         }
-        let bytes = URL_SAFE_NO_PAD.decode(coded);
+        let bytes = URL_SAFE_NO_PAD.decode(encoded);
         let bytes = bytes.map_err(|_| JoinTokenError::Damaged)?;
-        let payload_len = bytes.len().checked_sub(SUM_BYTES);
+        let payload_len = bytes.len().checked_sub(CHECKSUM_BYTES);
         let (payload, checksum) = bytes.split_at(payload_len.ok_or(JoinTokenError::Damaged)?);
-        if sum(payload) != *checksum {
+        if checksum_of(payload) != *checksum {
             return Err(JoinTokenError::Damaged);
         }
         let mut rest = TokenReader(payload);
@@ -130,10 +130,10 @@ impl DecodedJoinToken {
     /// # Errors
     /// Returns the reason if the text is not a valid invitation.
     pub fn decode_invitation(text: &str) -> Result<Self, &'static str> {
-        let coded = text.trim().strip_prefix(INVITATION_PREFIX);
-        let coded = coded
+        let encoded = text.trim().strip_prefix(INVITATION_PREFIX);
+        let encoded = encoded
             .ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
-        Self::decode(&format!("{PREFIX}{coded}")).map_err(|error| match error {
+        Self::decode(&format!("{PREFIX}{encoded}")).map_err(|error| match error {
             JoinTokenError::MissingPrefix | JoinTokenError::Damaged => {
                 "the invitation is damaged: copy it whole"
             }
@@ -152,10 +152,10 @@ impl DecodedJoinToken {
     }
 }
 
-fn sum(bytes: &[u8]) -> [u8; SUM_BYTES] {
+fn checksum_of(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = Sha256::digest(bytes);
-    let mut sum = [0; SUM_BYTES];
-    sum.copy_from_slice(&digest[..SUM_BYTES]);
+    let mut sum = [0; CHECKSUM_BYTES];
+    sum.copy_from_slice(&digest[..CHECKSUM_BYTES]);
     sum
 }
 
@@ -166,8 +166,8 @@ impl TokenReader<'_> {
     fn token(mut self) -> Option<DecodedJoinToken> {
         let cluster = u128::from_be_bytes(self.array()?);
         let secret = Secret::new(self.array()?);
-        let addresses = self.many(ADDRESSES_MAX, Self::address)?;
-        let keys = self.many(KEYS_MAX, Self::array)?;
+        let addresses = self.read_list(ADDRESSES_MAX, Self::address)?;
+        let keys = self.read_list(KEYS_MAX, Self::array)?;
         let token = DecodedJoinToken {
             cluster,
             addresses,
@@ -194,12 +194,12 @@ impl TokenReader<'_> {
         let (head, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         let text = std::str::from_utf8(head).ok()?;
-        let is_sane = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
-        (is_sane && length <= ADDRESS_BYTES_MAX).then(|| text.into())
+        let is_valid = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
+        (is_valid && length <= ADDRESS_BYTES_MAX).then(|| text.into())
     }
 
     /// Reads a list of 1 to `max` items.
-    fn many<T>(
+    fn read_list<T>(
         &mut self,
         max: usize,
         read_item: impl Fn(&mut Self) -> Option<T>,

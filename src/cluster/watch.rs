@@ -21,7 +21,7 @@ const LOGGED_AFTER: Duration = Duration::from_secs(5);
 enum QuorumEvent {
     /// There has been no quorum for some time.
     Lost,
-    /// The quorum is back after this time.
+    /// The quorum has returned after an outage of this duration.
     Restored(Duration),
 }
 
@@ -52,7 +52,7 @@ impl QuorumLoss {
     }
 }
 
-/// Runs until `stop`.
+/// Logs each loss and recovery of the quorum until `stop` is cancelled.
 pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -133,11 +133,11 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
         report.needs = required_components(&root);
     }
     let findings = &mut report.findings;
-    findings.sort_by_key(|found| {
+    findings.sort_by_key(|finding| {
         let SourceRange {
             file, line, column, ..
-        } = found.place;
-        (found.severity, file, line, column)
+        } = finding.place;
+        (finding.severity, file, line, column)
     });
     findings.truncate(FINDINGS_MAX);
     report
@@ -262,7 +262,7 @@ service:
         ]);
         assert_eq!(report.extensions, ["b", "a"]);
         assert_eq!(report.pipelines[0].signal(), "logs");
-        let rules: Vec<_> = report.findings.iter().map(|found| found.rule).collect();
+        let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
         assert_eq!(rules, ["unused_component"], "{:?}", report.findings);
         assert_eq!(report.findings[0].place.file, 2);
     }
@@ -270,11 +270,11 @@ service:
     #[test]
     fn invalid_file_is_an_error_and_skips_other_checks() {
         let report = of(&[("a", PIPELINES), ("b", "receivers: [\n")]);
-        let [found] = &report.findings[..] else {
+        let [finding] = &report.findings[..] else {
             panic!("{report:?}");
         };
         assert_eq!(
-            (found.severity, found.rule, found.place.file),
+            (finding.severity, finding.rule, finding.place.file),
             (Severity::Error, "invalid_yaml", 1)
         );
         assert!(report.pipelines.is_empty());

@@ -77,11 +77,11 @@ impl Component {
     #[must_use]
     pub fn is_missing(&self, reported: &Value) -> bool {
         let section = &reported[self.kind.section()]["components"];
-        let Some(known) = section.as_object().filter(|known| !known.is_empty()) else {
+        let Some(types) = section.as_object().filter(|types| !types.is_empty()) else {
             return false;
         };
         let name = normalized(&self.name);
-        !known.keys().any(|known| normalized(known) == name)
+        !types.keys().any(|key| normalized(key) == name)
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
             "receivers": {},
         });
         let is_missing = |kind, id| {
-            let component = Component::of(kind, id).expect("a type");
+            let component = Component::of(kind, id).expect("the id has a literal type");
             component.is_missing(&reported)
         };
         assert!(is_missing(ComponentKind::Exporter, "kafka/2"));

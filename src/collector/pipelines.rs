@@ -10,7 +10,7 @@ use super::tree::{YamlNode, YamlValue};
 /// The extension that a supervisor defines itself.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
-/// Many findings can repeat the name of a pipeline, so it is cut to this length.
+/// Maximum length of a pipeline name in a finding. Many findings can repeat the name.
 const NAME_CHARS_MAX: usize = 128;
 
 /// The component IDs in a section or list.
@@ -215,7 +215,7 @@ fn check_pipeline(
     findings: &mut Vec<Finding>,
 ) {
     let [receivers, processors, exporters, connectors, _] = defined;
-    let user = format!("pipeline {:.NAME_CHARS_MAX$}", normalized(pipeline.name));
+    let referrer = format!("pipeline {:.NAME_CHARS_MAX$}", normalized(pipeline.name));
     for (kind, names, defined) in [
         (
             ComponentKind::Receiver,
@@ -234,7 +234,7 @@ fn check_pipeline(
         ),
     ] {
         let path = format!("{}::{}", pipeline.path(), kind.section());
-        check_undefined(names, &defined, (&user, kind, path), findings);
+        check_undefined(names, &defined, (&referrer, kind, path), findings);
     }
     check_receivers_and_exporters(pipeline, findings);
     check_processor_order(pipeline, findings);
@@ -274,7 +274,7 @@ fn has_no_pipelines(root: &YamlNode) -> bool {
 fn check_undefined(
     names: &ComponentIds<'_>,
     defined: &[&ComponentIds<'_>],
-    (user, kind, path): (&str, ComponentKind, String),
+    (referrer, kind, path): (&str, ComponentKind, String),
     findings: &mut Vec<Finding>,
 ) {
     if defined.iter().any(|defined| !defined.is_complete) {
@@ -291,7 +291,7 @@ fn check_undefined(
             continue;
         }
         let kind = kind.name();
-        let message = format!("{user} names the {kind} {id:?}, which is not defined");
+        let message = format!("{referrer} names the {kind} {id:?}, which is not defined");
         let found = finding(
             Severity::Error,
             "undefined_component",
@@ -352,8 +352,8 @@ fn check_connectors(
     lists: &[PipelineIds<'_>],
     findings: &mut Vec<Finding>,
 ) {
-    let exported: BTreeSet<_> = lists.iter().flat_map(|it| &it.exporters.ids).collect();
-    let received: BTreeSet<_> = lists.iter().flat_map(|it| &it.receivers.ids).collect();
+    let exported: BTreeSet<_> = lists.iter().flat_map(|list| &list.exporters.ids).collect();
+    let received: BTreeSet<_> = lists.iter().flat_map(|list| &list.receivers.ids).collect();
     for connector in &connectors.nodes {
         let id = normalized(connector);
         let message = match (exported.contains(&id), received.contains(&id)) {

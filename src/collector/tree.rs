@@ -1,7 +1,6 @@
 //! A YAML tree with source positions, for checks that point to a line.
 //!
-//! Input must already be known to be readable by collectors. A file that only this parser rejects
-//! yields no tree.
+//! The caller must first check that collectors can read the input. If this parser still rejects it, there is no tree.
 
 use std::collections::BTreeMap;
 
@@ -131,7 +130,7 @@ impl YamlNode {
     /// Returns the value of a key in a map.
     pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
         let mut entries = self.entries().iter();
-        entries.find_map(|(known, value)| (known.text() == Some(key)).then_some(value))
+        entries.find_map(|(name, value)| (name.text() == Some(key)).then_some(value))
     }
 
     /// Returns the entries of a map, or none for other values.
@@ -159,13 +158,13 @@ impl YamlNode {
                 let positions: BTreeMap<_, _> = keys.collect();
                 for (key, value) in others {
                     let text = key.text().map(str::to_owned);
-                    let known = text
+                    let existing = text
                         .as_ref()
                         .and_then(|text| entries.get_mut(*positions.get(text)?));
-                    match (known, text) {
-                        (Some((_, known)), Some(text)) => {
+                    match (existing, text) {
+                        (Some((_, existing)), Some(text)) => {
                             path.push(text);
-                            known.merge_at(value, path);
+                            existing.merge_at(value, path);
                             path.pop();
                         }
                         _ => entries.push((key, value)),

@@ -17,7 +17,7 @@ const PREFIX: &[u8] = b"${ampora:";
 /// Maximum length of a name in bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Why variables are invalid, or files cannot be rendered with them. It never contains a value.
+/// An error in validating variables or rendering files with them. It never contains the value of a variable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VariableError {
     /// There are too many variables, or they are too long.
@@ -26,7 +26,7 @@ pub enum VariableError {
     /// The name is invalid.
     #[error("{0:?} is not a name of 1 to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-'")]
     Name(String),
-    /// Two names are easy to confuse.
+    /// Two names differ only in case.
     #[error("the variables {0} and {1} differ only in case")]
     Case(String, String),
     /// The value could change the structure of a file.
@@ -85,13 +85,13 @@ fn referenced_name(rest: &[u8]) -> Option<&str> {
 /// Returns the first invalid name, value or reference.
 pub fn validate(values: &Variables) -> Result<(), VariableError> {
     check_variables_size(values).map_err(|_| VariableError::TooMany)?;
-    let mut folded = BTreeMap::new();
+    let mut by_lowercase = BTreeMap::new();
     for (name, value) in values {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             return Err(VariableError::Name(name.to_string()));
         }
-        if let Some(other) = folded.insert(name.to_ascii_lowercase(), name) {
+        if let Some(other) = by_lowercase.insert(name.to_ascii_lowercase(), name) {
             return Err(VariableError::Case(other.to_string(), name.to_string()));
         }
         // YAML 1.1 also ends a line at the Unicode line and paragraph separators.
@@ -139,7 +139,7 @@ fn resolve(values: &Variables) -> Result<Resolved<'_>, VariableError> {
     Ok(resolved)
 }
 
-/// Resolves an existing variable that was reached through `chain`, which bounds the recursion.
+/// Resolves the variable `name`, which must exist. `chain` lists the variables being resolved, to detect cycles.
 fn resolve_one<'a>(
     name: &'a str,
     values: &'a Variables,

@@ -3,7 +3,7 @@
 /// The value of `region` for a cluster without a name.
 pub const UNNAMED_CLUSTER: &str = "local";
 
-/// Checks the name of a cluster. It has no dot and is short, because it is a prefix of names of configurations.
+/// Validates a cluster name. It must be short and without dots, because it is used to prefix configuration names.
 ///
 /// # Errors
 /// Returns the rule that the name breaks.

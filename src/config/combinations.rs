@@ -97,7 +97,7 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
 }
 
 fn seeds_problem(config: &Config) -> Option<&'static str> {
-    let (cluster, own) = (&config.cluster, config.peer.advertise.as_ref());
+    let (cluster, advertised) = (&config.cluster, config.peer.advertise.as_ref());
     if cluster.seeds.is_empty() {
         cluster
             .secret
@@ -109,7 +109,7 @@ fn seeds_problem(config: &Config) -> Option<&'static str> {
         Some("`cluster.seeds` replaces `cluster.join`: set only one of them")
     } else if config.node.id.is_some() {
         Some("`cluster.seeds` excludes `node.id`: a node that lost its disk needs a new id")
-    } else if own.is_none_or(|own| !cluster.seeds.contains(own)) {
+    } else if advertised.is_none_or(|advertised| !cluster.seeds.contains(advertised)) {
         Some("`cluster.seeds` must contain the `peer.advertise` of this node")
     } else {
         None
@@ -160,13 +160,13 @@ fn check_listeners(
         );
     }
     let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
-    let all = [
+    let listeners = [
         ("opamp.listen", Some(opamp.listen)),
         ("admin.listen", Some(admin.listen)),
         ("peer.listen", Some(config.peer.listen)),
         ("metrics.listen", metrics.listen),
     ];
-    for (key, listen) in all {
+    for (key, listen) in listeners {
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue;
         };

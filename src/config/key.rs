@@ -32,7 +32,7 @@ pub enum DisplayValue {
 /// One key of the configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
-    /// The name with dots between section and key, in `snake_case`, the unit last.
+    /// The dotted name in `snake_case`, such as `node.drain_seconds`. The unit, if any, comes last.
     pub name: &'static str,
     /// The accepted type and range, for the documentation.
     pub takes: &'static str,
@@ -52,7 +52,7 @@ impl ConfigKey {
         (self.show)(config)
     }
 
-    /// The environment variable that sets this key.
+    /// Returns the name of the environment variable that sets this key.
     pub fn variable(&self) -> String {
         format!("AMPORA_{}", self.name.replace('.', "__").to_uppercase())
     }

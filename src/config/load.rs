@@ -102,11 +102,11 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
             .get("AMPORA_CONFIG")
             .filter(|path| !path.is_empty())
     };
-    let found = sources
+    let explicit_file = sources
         .file
         .clone()
         .or_else(|| explicit_path().map(PathBuf::from));
-    found.or_else(|| {
+    explicit_file.or_else(|| {
         let exists = |path: &&PathBuf| path.try_exists().unwrap_or(true);
         sources.default_files.iter().find(exists).cloned()
     })
@@ -157,7 +157,7 @@ fn apply(winners: &BTreeMap<&'static str, Setting>, notes: &mut Vec<String>) -> 
     (config, origins)
 }
 
-/// The files that are read when none is named.
+/// Returns the files to look for when no configuration file is specified.
 pub fn default_files() -> Vec<PathBuf> {
     [
         Path::new("ampora.yaml"),

@@ -89,7 +89,7 @@ fn bracketed(host: &str) -> String {
 /// Splits `name=value;…`. Values may be in single or double quotes; a quote is escaped by doubling
 /// it.
 fn options(text: &str) -> Result<Vec<(String, String)>, String> {
-    let mut found = Vec::new();
+    let mut pairs = Vec::new();
     let mut rest = text.trim_start_matches([';', ' ']);
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=').ok_or_else(|| {
@@ -103,10 +103,10 @@ fn options(text: &str) -> Result<Vec<(String, String)>, String> {
                 (value.trim().to_owned(), after)
             }
         };
-        found.push((name.trim().to_owned(), value));
+        pairs.push((name.trim().to_owned(), value));
         rest = after.trim_start_matches([';', ' ']);
     }
-    Ok(found)
+    Ok(pairs)
 }
 
 fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {

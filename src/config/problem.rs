@@ -8,18 +8,18 @@ const PROBLEMS_SHOWN_MAX: usize = 40;
 /// The source of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SettingSource {
-    /// In a file; lines and columns count from 1.
+    /// A position in a file. Lines and columns start at 1.
     File {
-        /// The file as it was named.
+        /// The path as the user specified it.
         path: PathBuf,
         /// Line of the key.
         line: u64,
         /// Column of the key.
         column: u64,
     },
-    /// In an environment variable of this name.
+    /// The environment variable with this name.
     Variable(String),
-    /// By a flag, as it was typed without its value.
+    /// A command-line flag as it was typed, without its value.
     Flag(String),
 }
 

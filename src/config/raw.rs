@@ -62,8 +62,8 @@ impl RawValue {
 
     /// Parses a `u32` within `range`.
     pub(super) fn count(&self, range: RangeInclusive<u32>) -> Result<u32, String> {
-        let wide = u64::from(*range.start())..=u64::from(*range.end());
-        self.integer(wide)
+        let range_u64 = u64::from(*range.start())..=u64::from(*range.end());
+        self.integer(range_u64)
             .map(|number| u32::try_from(number).unwrap_or(u32::MAX))
     }
 

@@ -10,7 +10,7 @@ const NAME_BYTES_MAX: usize = 80;
 const VARIABLE_EDITS_MAX: usize = 2;
 const VARIABLE_CHARS_MIN: usize = 8;
 
-/// Variables that the command line reads directly, without the `AMPORA_` prefix.
+/// Variables that the command line reads directly. They are listed without their `AMPORA_` prefix.
 const COMMAND_LINE_VARIABLES: [&str; 5] = ["URL", "TOKEN", "CONFIG", "CA_FILE", "CLIENT_CERT"];
 
 /// The result of resolving a key path.
@@ -77,10 +77,10 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
         }
         _ => {}
     }
-    let found = OBSOLETE
+    let obsolete = OBSOLETE
         .iter()
         .find(|(pattern, _)| matches_pattern(&normalized, pattern));
-    found.map_or(ResolvedKey::Unknown, |(_, why)| ResolvedKey::Obsolete(why))
+    obsolete.map_or(ResolvedKey::Unknown, |(_, why)| ResolvedKey::Obsolete(why))
 }
 
 /// Returns whether variables of this section are also accepted without the `AMPORA_` prefix.

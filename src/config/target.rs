@@ -15,7 +15,7 @@ const NODE_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// The node that a command connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetNode {
-    /// The base of its REST API.
+    /// The base URL of the node's REST API.
     pub url: String,
     /// The file with the initial admin token. Only set for loopback URLs, so that the token never
     /// leaves this machine.
@@ -60,8 +60,8 @@ struct LocalListener {
 }
 
 fn running_node(config: &Config) -> LocalListener {
-    let running = config.node.data_dir.join("node.json");
-    read_node_file(&running).unwrap_or_else(|| LocalListener {
+    let node_file = config.node.data_dir.join("node.json");
+    read_node_file(&node_file).unwrap_or_else(|| LocalListener {
         address: config.admin.listen,
         certificate_file: config.admin.tls.cert_file.clone(),
     })

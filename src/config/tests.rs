@@ -110,9 +110,9 @@ fn all_problems_are_reported_with_their_origin() {
         ("AMPORA_UNKNOWN", "ignored"),
         ("OTHER__THING", "ignored"),
     ];
-    let found = problems(file, &variables, &["log.format=xml", "log.level"]);
+    let errors = problems(file, &variables, &["log.format=xml", "log.level"]);
     assert_eq!(
-        found,
+        errors,
         [
             "ampora.yaml:2:3: unknown key `opamp.lisen`; the nearest known key is `opamp.listen`",
             "ampora.yaml:3:3: `opamp.max_message_bytes`: expected a whole number from 1024 to 1073741824, found \
@@ -130,8 +130,8 @@ fn all_problems_are_reported_with_their_origin() {
 
 #[test]
 fn invalid_value_is_reported_even_if_overridden() {
-    let found = problems("node: {id: x}\n", &[("AMPORA_NODE__ID", "1")], &[]);
-    assert_eq!(found.len(), 1, "{found:?}");
+    let errors = problems("node: {id: x}\n", &[("AMPORA_NODE__ID", "1")], &[]);
+    assert_eq!(errors.len(), 1, "{errors:?}");
 }
 
 #[test]
@@ -201,9 +201,9 @@ fn obsolete_settings_are_ignored_with_a_warning() {
 #[test]
 fn two_spellings_of_one_key_in_one_source_are_refused() {
     let twice = |file: &str, variables: &[(&str, &str)], set: &[&str]| {
-        let found = problems(file, variables, set);
-        assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].contains("is set twice, also by"), "{found:?}");
+        let errors = problems(file, variables, set);
+        assert_eq!(errors.len(), 1, "{errors:?}");
+        assert!(errors[0].contains("is set twice, also by"), "{errors:?}");
     };
     twice(
         "opamp: {max_connections: 1}\nOpAmp: {MaxConnections: 1}\n",
@@ -323,8 +323,8 @@ fn unimplemented_keys_cause_a_warning() {
 #[test]
 fn join_token_file_requires_a_join_address() {
     let refused = |set: &[&str], expected: &str| {
-        let found = problems("", &[], set).join("\n");
-        assert!(found.contains(expected), "{found}");
+        let errors = problems("", &[], set).join("\n");
+        assert!(errors.contains(expected), "{errors}");
     };
     refused(&["cluster.join_token_file=t"], "needs `cluster.join`");
     refused(&["cluster.join=h"], "expected a host and a port");
@@ -346,8 +346,8 @@ fn join_token_is_a_secret() {
 #[test]
 fn exposed_listener_requires_explicit_security_settings() {
     let refused = |set: &[&str], names: &str| {
-        let found = problems("", &[], set).join("\n");
-        assert!(found.contains(names), "{found}");
+        let errors = problems("", &[], set).join("\n");
+        assert!(errors.contains(names), "{errors}");
     };
     refused(&["opamp.listen=0.0.0.0:4320"], "`opamp.auth`");
     refused(&["opamp.listen=[::]:4320"], "`opamp.auth`");
@@ -390,20 +390,20 @@ fn incomplete_tls_settings_name_the_missing_key() {
             ("client_ca_file", "cert_file"),
         ] {
             let set = format!("{listener}.tls.{given}=f");
-            let found = problems("", &[], &[&set]);
+            let errors = problems("", &[], &[&set]);
             let wanted = format!(
                 "--set {listener}.tls.{given}: `{listener}.tls.{given}` needs `{listener}.tls.{missing}` as well"
             );
-            assert_eq!(found, [wanted]);
+            assert_eq!(errors, [wanted]);
         }
     }
 }
 
 #[test]
 fn two_listeners_cannot_share_an_address() {
-    let found = problems("", &[], &["opamp.listen=127.0.0.1:4321"]);
+    let errors = problems("", &[], &["opamp.listen=127.0.0.1:4321"]);
     assert_eq!(
-        found,
+        errors,
         ["--set opamp.listen: `admin.listen` and `opamp.listen` are both 127.0.0.1:4321"]
     );
     loaded(
@@ -427,10 +427,10 @@ fn secret_comes_from_a_file_or_from_the_source_but_not_from_both() {
     );
     let printed = format!("{}{config:?}", effective(&config));
     assert!(!printed.contains("hunter2"), "{printed}");
-    let found = problems("", &[], &[&url_file, "postgres.url=postgres://h"]);
+    let errors = problems("", &[], &[&url_file, "postgres.url=postgres://h"]);
     assert!(
-        found[0].contains("`postgres.url` is set twice"),
-        "{found:?}"
+        errors[0].contains("`postgres.url` is set twice"),
+        "{errors:?}"
     );
     let variables = [("AMPORA_POSTGRES__URL", "postgres://later")];
     let set = format!("postgres: {{url_file: {}}}\n", file.display());
@@ -444,10 +444,10 @@ fn secrets_are_absent_from_output_and_errors() {
         "postgres.url=postgres://u:hunter2@h/d",
         "postgres.read_url=hunter2://x",
     ];
-    let found = problems("", &[], &set).join("\n");
+    let errors = problems("", &[], &set).join("\n");
     assert!(
-        found.contains("postgres.read_url") && !found.contains("hunter2"),
-        "{found}"
+        errors.contains("postgres.read_url") && !errors.contains("hunter2"),
+        "{errors}"
     );
     let config = loaded("", &[], &set[..1]);
     let printed = effective(&config);
@@ -491,10 +491,10 @@ fn effective_configuration_reads_back_as_itself() {
 
 #[test]
 fn values_of_the_wrong_shape_are_rejected() {
-    let found = problems(
+    let errors = problems(
         "node: {id: [1]}\nopamp: {listen: {a: 1}, trusted_proxies: [[1]]}\n",
         &[],
         &[],
     );
-    assert_eq!(found.len(), 3, "{found:?}");
+    assert_eq!(errors.len(), 3, "{errors:?}");
 }

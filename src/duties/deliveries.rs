@@ -29,16 +29,16 @@ pub async fn perform(lease: LeaseGuard) {
     let mut tick = tokio::time::interval(EXPIRY_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The previous lease holder may have left work unfinished.
-    let mut due = true;
+    let mut has_work = true;
     let mut bulk_actions = bulk::BulkActions::default();
     loop {
-        if due {
-            due = !(expand(&lease).await && finish_orphaned(&lease).await);
+        if has_work {
+            has_work = !(expand(&lease).await && finish_orphaned(&lease).await);
         }
         expire(&lease).await;
         bulk_actions.advance(&lease).await;
         tokio::select! {
-            () = server.changes.next_deliveries_duty() => due = true,
+            () = server.changes.next_deliveries_duty() => has_work = true,
             _ = tick.tick() => {}
         }
     }

@@ -24,10 +24,10 @@ use crate::view::names::{delivery_error, delivery_state};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Audit records per transaction. Each is read from the store.
-const RECORDS: u64 = 256;
+const RECORDS_MAX: u64 = 256;
 
 /// Deliveries per transaction.
-const DELIVERIES: usize = 2_000;
+const DELIVERIES_MAX: usize = 2_000;
 
 /// The number of deliveries examined before yielding to other tasks.
 const DELIVERIES_PER_YIELD: usize = 4_096;
@@ -78,7 +78,7 @@ struct ExportPosition {
     lineage: Option<u128>,
     /// The audit cursor; `None` until it is loaded.
     audit: Option<u64>,
-    /// The last record counted as deleted before its export.
+    /// The last audit record that was counted as deleted before it could be exported.
     overdue: u64,
     deliveries: Option<ExportedDeliveries>,
 }
@@ -121,13 +121,13 @@ async fn lineage_of(
     // A new lease holder may not have applied everything that its predecessor exported.
     let is_current = consensus.read_barrier().await.is_ok();
     let mut connection = postgres.servers.primary().await?;
-    let known = lineage::current(&mut connection, fleet_lineage).await?;
-    let key = cursor::audit_key(known);
+    let current = lineage::current(&mut connection, fleet_lineage).await?;
+    let key = cursor::audit_key(current);
     let exported_seq = cursor::read_committed(&mut connection, &key).await?;
     if exported_seq == 0 || !is_current {
-        return Ok(known);
+        return Ok(current);
     }
-    let exported = audit::hash_of(&mut connection, known, exported_seq).await?;
+    let exported = audit::hash_of(&mut connection, current, exported_seq).await?;
     let local = consensus
         .read_audit(exported_seq..=exported_seq)
         .await
@@ -141,7 +141,7 @@ async fn lineage_of(
         .is_some_and(|(local, exported)| local != exported);
     let last = consensus.view().fleet.audit().last;
     if last >= exported_seq && !has_diverged {
-        return Ok(known);
+        return Ok(current);
     }
     tracing::warn!(
         last,
@@ -160,25 +160,25 @@ async fn audit_step(
 ) -> Result<bool, Error> {
     let consensus = &lease.server().consensus;
     let head = consensus.view().fleet.audit().clone();
-    let done = match position.audit {
-        Some(done) => done,
+    let exported_seq = match position.audit {
+        Some(exported_seq) => exported_seq,
         None => {
             let mut connection = postgres.servers.primary().await?;
             let key = cursor::audit_key(lease_fence.lineage);
             cursor::read_committed(&mut connection, &key).await?
         }
     };
-    position.audit = Some(done);
-    let first = (done + 1).max(head.first);
-    if done > 0 {
+    position.audit = Some(exported_seq);
+    let first = (exported_seq + 1).max(head.first);
+    if exported_seq > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
-        DropReason::Overdue.count((first - 1).saturating_sub(done.max(position.overdue)));
+        DropReason::Overdue.count((first - 1).saturating_sub(exported_seq.max(position.overdue)));
         position.overdue = position.overdue.max(first - 1);
     }
     if first > head.last {
         return Ok(false);
     }
-    let last = head.last.min(first + RECORDS - 1);
+    let last = head.last.min(first + RECORDS_MAX - 1);
     let mut records = Vec::new();
     let mut damaged = 0;
     for (seq, read) in (first..=last).zip(consensus.read_audit(first..=last).await) {
@@ -194,7 +194,7 @@ async fn audit_step(
     }
     let mut connection = postgres.servers.primary().await?;
     let step = CursorMove {
-        from: done,
+        from: exported_seq,
         upto: last,
     };
     position.audit = Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
@@ -209,8 +209,8 @@ async fn deliveries_step(
     lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
-    let known = match position.deliveries.take() {
-        Some(known) => known,
+    let exported = match position.deliveries.take() {
+        Some(exported) => exported,
         None => {
             let mut connection = postgres.servers.primary().await?;
             let key = cursor::dispatch_key(lease_fence.lineage);
@@ -219,23 +219,24 @@ async fn deliveries_step(
             ))
         }
     };
-    let known = position.deliveries.insert(known);
+    let exported = position.deliveries.insert(exported);
     let view = lease.server().consensus.view();
-    let batch = known.next(&view.fleet).await;
-    if batch.is_empty(known) {
+    let batch = exported.next(&view.fleet).await;
+    if batch.is_empty(exported) {
         return Ok(false);
     }
     let step = CursorMove {
-        from: known.upto.0,
+        from: exported.upto.0,
         upto: batch.upto.0,
     };
     let mut connection = postgres.servers.primary().await?;
     write_envelopes(&mut connection, lease_fence, step, &batch.envelopes).await?;
-    known.written(batch);
+    exported.record_written(batch);
     Ok(true)
 }
 
-/// The exported deliveries: all of the dispatches up to `upto`, and some of later ones.
+/// Tracks exported deliveries. Dispatches up to `upto` are completely exported; `beyond` lists the exported
+/// deliveries of later dispatches.
 #[derive(Debug)]
 struct ExportedDeliveries {
     upto: DispatchId,
@@ -251,8 +252,8 @@ struct DeliveryBatch {
 }
 
 impl DeliveryBatch {
-    fn is_empty(&self, known: &ExportedDeliveries) -> bool {
-        self.envelopes.is_empty() && self.upto <= known.upto
+    fn is_empty(&self, exported: &ExportedDeliveries) -> bool {
+        self.envelopes.is_empty() && self.upto <= exported.upto
     }
 }
 
@@ -264,14 +265,14 @@ impl ExportedDeliveries {
         }
     }
 
-    /// Collects up to [`DELIVERIES`] finished deliveries that are not exported yet.
+    /// Collects up to [`DELIVERIES_MAX`] finished deliveries that are not exported yet.
     async fn next(&self, fleet: &Fleet) -> DeliveryBatch {
         let newest_first = fleet.dispatches(None);
         let mut dispatches: Vec<&Arc<Dispatch>> = newest_first
             .take_while(|dispatch| dispatch.id > self.upto)
             .collect();
         dispatches.reverse();
-        let none = BTreeSet::new();
+        let empty = BTreeSet::new();
         let mut batch = DeliveryBatch {
             upto: self.upto,
             ..DeliveryBatch::default()
@@ -279,13 +280,13 @@ impl ExportedDeliveries {
         // Retired dispatches have no deliveries left, so gaps in the IDs count as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
-            let exported = self.beyond.get(&dispatch.id).unwrap_or(&none);
-            let is_whole = self.collect(fleet, dispatch, exported, &mut batch).await;
-            is_contiguous &= is_whole && matches!(dispatch.state, DispatchState::Done { .. });
+            let exported = self.beyond.get(&dispatch.id).unwrap_or(&empty);
+            let is_complete = self.collect(fleet, dispatch, exported, &mut batch).await;
+            is_contiguous &= is_complete && matches!(dispatch.state, DispatchState::Done { .. });
             if is_contiguous {
                 batch.upto = dispatch.id;
             }
-            if batch.envelopes.len() >= DELIVERIES {
+            if batch.envelopes.len() >= DELIVERIES_MAX {
                 break;
             }
         }
@@ -315,7 +316,7 @@ impl ExportedDeliveries {
             let Some(envelope) = envelope(dispatch, delivery) else {
                 continue;
             };
-            if batch.envelopes.len() >= DELIVERIES {
+            if batch.envelopes.len() >= DELIVERIES_MAX {
                 return false;
             }
             batch.envelopes.push(envelope);
@@ -323,7 +324,7 @@ impl ExportedDeliveries {
         true
     }
 
-    fn written(&mut self, batch: DeliveryBatch) {
+    fn record_written(&mut self, batch: DeliveryBatch) {
         for envelope in batch.envelopes {
             let exported = self.beyond.entry(envelope.dispatch).or_default();
             exported.insert(envelope.agent);

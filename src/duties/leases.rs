@@ -50,7 +50,8 @@ pub struct LeaseGuard {
     /// `None` below the feature level of leases, where the fleet has only one node.
     fence: Option<Fence>,
     epoch: Epoch,
-    over: CancellationToken,
+    /// Cancelled when the fleet rejects a proposal because the lease is stale.
+    revoked: CancellationToken,
 }
 
 impl LeaseGuard {
@@ -69,7 +70,7 @@ impl LeaseGuard {
         postgres::lease::LeaseFence {
             lineage: self.server.consensus.view().fleet.meta().lineage,
             name: self.name,
-            // a fleet without leases has only one node
+            // A fleet without leases has only one node.
             fence: self.fence.map_or(0, |fence| fence.0),
         }
     }
@@ -80,10 +81,10 @@ impl LeaseGuard {
         let is_valid =
             self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
-            return is_valid && !self.over.is_cancelled();
+            return is_valid && !self.revoked.is_cancelled();
         }
         is_valid
-            && !self.over.is_cancelled()
+            && !self.revoked.is_cancelled()
             && self.server.liveness.epoch() == self.epoch
             && self.server.may_act()
     }
@@ -109,7 +110,7 @@ impl LeaseGuard {
             committed.outcome,
             Outcome::Rejected(Rejection::StaleLease(_))
         ) {
-            self.over.cancel();
+            self.revoked.cancel();
             return Err(ProposeError::Unavailable(format!(
                 "the lease {} was lost",
                 self.name
@@ -123,7 +124,7 @@ impl LeaseGuard {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
-                () = self.over.cancelled() => return,
+                () = self.revoked.cancelled() => return,
             }
             let view = self.server.consensus.view();
             let is_ours = match self.fence {
@@ -183,7 +184,7 @@ async fn acquire(
         name,
         fence,
         epoch,
-        over: CancellationToken::new(),
+        revoked: CancellationToken::new(),
     };
     loop {
         let epoch = server.liveness.epoch();
@@ -229,12 +230,12 @@ fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     let Some(lease) = view.fleet.lease(name) else {
         return true;
     };
-    let own = lease.node == server.proposer.node;
+    let is_own = lease.node == server.proposer.node;
     if view.fleet.is_lease_held(lease) {
-        return own && lease.epoch == epoch;
+        return is_own && lease.epoch == epoch;
     }
     // The lock delay does not apply to this node's own earlier epoch.
-    own || server.consensus.fleet_time_ms() >= lease.not_before_ms
+    is_own || server.consensus.fleet_time_ms() >= lease.not_before_ms
 }
 
 fn count_acquisition(name: &'static str) {

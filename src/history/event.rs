@@ -88,7 +88,7 @@ impl DisconnectReason {
         }
     }
 
-    /// Converts the reason of a release.
+    /// Returns the disconnect reason that corresponds to a release.
     pub fn released(reason: ReleaseReason, owner: NodeId) -> Self {
         match reason {
             ReleaseReason::Goodbye => Self::Goodbye,
@@ -132,16 +132,19 @@ impl AgentEvent {
 
 /// Converts a pending event into its stored form and its document, if any.
 ///
-/// A document in `known` is not redacted again: after a rollout, many agents report the same one.
-pub fn to_stored(pending: &PendingEvent, known: &BTreeSet<BodyHash>) -> (Event, Option<Document>) {
+/// A document in `stored_documents` is not redacted again: after a rollout, many agents report the same one.
+pub fn to_stored(
+    pending: &PendingEvent,
+    stored_documents: &BTreeSet<BodyHash>,
+) -> (Event, Option<Document>) {
     let mut fields = fields(pending);
     let (mut document, mut reference) = (None, None);
     if let AgentEvent::EffectiveConfig { hash, body } = &pending.event {
-        let is_known = known.contains(hash);
-        if !is_known {
+        let is_stored = stored_documents.contains(hash);
+        if !is_stored {
             document = self::document(*hash, body);
         }
-        if is_known || document.is_some() {
+        if is_stored || document.is_some() {
             reference = Some(*hash);
         } else {
             fields.insert("document".to_owned(), "too_large".into());
@@ -152,7 +155,7 @@ pub fn to_stored(pending: &PendingEvent, known: &BTreeSet<BodyHash>) -> (Event, 
         agent: pending.agent,
         fence: pending.fence,
         kind: pending.event.kind(),
-        body: bounded(fields).into(),
+        body: serialize_within_limit(fields).into(),
         document: reference,
     };
     (event, document)
@@ -263,7 +266,7 @@ const SHORTENED_BYTES: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
 
 /// Serializes an event within the size limit: first shortens long strings, then drops the largest
 /// fields.
-fn bounded(mut fields: Map<String, Value>) -> String {
+fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
     let mut limits = SHORTENED_BYTES.iter();
     loop {
         let object = Value::Object(std::mem::take(&mut fields));

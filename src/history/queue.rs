@@ -226,14 +226,14 @@ mod tests {
     fn full_queue_drops_events_and_recovers() {
         let queue = HistoryQueue::new();
         let recorder = PrometheusBuilder::new().build_recorder();
-        let shown = recorder.handle();
+        let metrics_handle = recorder.handle();
         metrics::with_local_recorder(&recorder, || {
             for _ in 0..EVENTS_MAX + 10 {
                 queue.push(pending(10));
             }
         });
         let dropped = "ampora_history_dropped_total{reason=\"queue_full\"} 10\n";
-        assert!(shown.render().contains(dropped));
+        assert!(metrics_handle.render().contains(dropped));
         assert_eq!(queue.take(EVENTS_MAX + 10).len(), EVENTS_MAX);
         for _ in 0..10 {
             queue.push(pending(BYTES_MAX / 4));

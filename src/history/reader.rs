@@ -28,7 +28,7 @@ pub struct HistorySlice {
 /// A page of the fleet at a past time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetSnapshot {
-    /// In uid order; a page may be short, or empty.
+    /// The agents in uid order. A page may be short or empty.
     pub agents: Vec<AgentSnapshot>,
     /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
@@ -184,16 +184,16 @@ impl HistoryReader {
         }
         let postgres = self.external.as_ref()?;
         let limit = usize::from(query.limit);
-        let asked = Query {
+        let extended_query = Query {
             limit: query.limit.saturating_add(1),
             ..query.clone()
         };
-        let asked = async {
+        let lookup = async {
             let mut reader = postgres.servers.reader().await?;
-            let items = read::history(&mut reader.connection, &asked).await?;
+            let items = read::history(&mut reader.connection, &extended_query).await?;
             Ok((items, reader.is_fresh))
         };
-        let result = with_timeout(asked).await;
+        let result = with_timeout(lookup).await;
         Some(result.map(|(items, is_fresh)| (PartialPage::of(items, limit), is_fresh)))
     }
 

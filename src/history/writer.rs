@@ -117,10 +117,10 @@ struct HistoryWriter {
     began_ms: (u64, u64),
     /// Boot time of the next trim.
     upkeep_ms: u64,
-    /// Events that were handed to the spool since it was flushed last.
-    offered: u64,
+    /// The number of events passed to the spool since the last flush.
+    unflushed_events: u64,
     /// Whether an append has succeeded since the last flush.
-    appends: bool,
+    has_appended: bool,
     /// Whether the current failure has been logged.
     failing: bool,
 }
@@ -139,8 +139,8 @@ impl HistoryWriter {
             upkeep_ms: clock.boot_ms() + UPKEEP_PERIOD_MS,
             clock,
             flushed,
-            offered: 0,
-            appends: false,
+            unflushed_events: 0,
+            has_appended: false,
             failing: false,
         };
         (writer, FlushWatch(receiver))
@@ -177,9 +177,9 @@ impl HistoryWriter {
     }
 
     fn append(&mut self, group: &EventGroup) {
-        self.offered += group.events.len() as u64;
+        self.unflushed_events += group.events.len() as u64;
         match self.sink.append(&group.events, &group.documents) {
-            Ok(()) => self.appends = true,
+            Ok(()) => self.has_appended = true,
             Err(error) => self.log_failure(&error),
         }
         match self.sink.flush() {
@@ -195,13 +195,16 @@ impl HistoryWriter {
     /// Accounts for a flush up to `number`. Events that got no number are counted as dropped.
     fn record_flush(&mut self, number: u64) {
         let written = number.saturating_sub(*self.flushed.borrow());
-        let dropped = self.offered.saturating_sub(written);
-        self.offered = 0;
+        let dropped = self.unflushed_events.saturating_sub(written);
+        self.unflushed_events = 0;
         if self.sink.is_history() {
             counted::written(written);
         }
         DropReason::SpoolFailed.count(dropped);
-        if std::mem::take(&mut self.appends) && dropped == 0 && std::mem::take(&mut self.failing) {
+        if std::mem::take(&mut self.has_appended)
+            && dropped == 0
+            && std::mem::take(&mut self.failing)
+        {
             tracing::info!("history is written again");
         }
         if written > 0 {
@@ -244,17 +247,17 @@ impl HistoryWriter {
 struct EventGroup {
     events: Vec<Event>,
     documents: Vec<Document>,
-    named: BTreeSet<BodyHash>,
+    document_hashes: BTreeSet<BodyHash>,
     bytes: usize,
 }
 
 impl EventGroup {
     fn add(&mut self, pending: &PendingEvent) {
-        let (event, document) = event::to_stored(pending, &self.named);
+        let (event, document) = event::to_stored(pending, &self.document_hashes);
         self.bytes += event.body.len();
         self.events.push(event);
         if let Some(document) = document
-            && self.named.insert(document.hash)
+            && self.document_hashes.insert(document.hash)
         {
             self.bytes += document.body.len();
             self.documents.push(document);

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use crate::view::confirmed::{accepts, is_confirmed};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
-const RETURN_MS: u64 = 30_000;
+const RECONNECT_GRACE_MS: u64 = 30_000;
 
 /// Defines an enum whose variants have names in the API.
 macro_rules! named_enum {
@@ -108,12 +108,12 @@ impl StateContext {
             };
         }
         match self.ownerless_ms(fleet, record) {
-            Some(ms) if ms < self.ttl_ms.saturating_add(RETURN_MS) => AgentState::Stale,
+            Some(ms) if ms < self.ttl_ms.saturating_add(RECONNECT_GRACE_MS) => AgentState::Stale,
             Some(_) | None => AgentState::Disconnected,
         }
     }
 
-    /// The time since the agent's node stopped or died; `None` if the agent is not expected back.
+    /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected back.
     fn ownerless_ms(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         let Some(session) = record.session else {
             let released = record.released?;
@@ -125,7 +125,7 @@ impl StateContext {
             // The node has restarted. Only the wall time of its registration is recorded.
             return Some(self.wall_ms.saturating_sub(node.registered_ms));
         }
-        let lost_ms = fleet.liveness(node.id).and_then(|known| known.lost_ms);
+        let lost_ms = fleet.liveness(node.id).and_then(|lease| lease.lost_ms);
         Some(lost_ms.map_or(0, |lost_ms| self.fleet_ms.saturating_sub(lost_ms)))
     }
 }
@@ -162,7 +162,7 @@ impl ConfigCondition {
         }
     }
 
-    /// The reason why an agent is not offered the next version of its group, if there is one.
+    /// Returns the reason why an agent is not offered the next version of its group, if there is one.
     fn pending(desired: &Desired, fleet: &Fleet) -> Option<Self> {
         let group = desired.group.as_deref()?;
         let next = group.assignment.as_ref()?.next.as_ref()?;

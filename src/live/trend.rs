@@ -30,7 +30,7 @@ pub(crate) struct TrendPoint {
     disconnected: usize,
 }
 
-/// The last sample of each minute, by minutes since 1970.
+/// The last sample of each minute, keyed by minutes since the Unix epoch.
 #[derive(Debug, Default)]
 pub(crate) struct Trend(BTreeMap<u64, HealthSample>);
 

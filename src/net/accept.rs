@@ -11,11 +11,11 @@ use crate::tasks::Tasks;
 /// The pause after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Passes each connection to `on_accept` and each error to `failed`, until `tasks` is stopped.
+/// Passes each connection to `on_accept` and each error to `on_error`, until `tasks` is stopped.
 pub fn accept(
     listener: TcpListener,
     tasks: &Tasks,
-    failed: impl Fn(&io::Error) + Send + 'static,
+    on_error: impl Fn(&io::Error) + Send + 'static,
     on_accept: impl Fn(TcpStream, SocketAddr) + Send + 'static,
 ) {
     let stopping = tasks.stopping();
@@ -28,7 +28,7 @@ pub fn accept(
                     on_accept(stream, peer);
                 }
                 Err(error) => {
-                    failed(&error);
+                    on_error(&error);
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }

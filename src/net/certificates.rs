@@ -104,7 +104,7 @@ impl Certificates {
         Ok(Some(Arc::new(this)))
     }
 
-    /// The settings for a new connection.
+    /// Returns the settings for a new connection.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
         self.current.load_full()
     }
@@ -127,14 +127,14 @@ impl Certificates {
                         None => std::future::pending().await,
                     }
                 };
-                let at_once = tokio::select! {
+                let force = tokio::select! {
                     () = tokio::time::sleep(RELOAD_PERIOD) => false,
                     _ = hangup => true,
                     () = stopping.cancelled() => return,
                 };
                 let this = this.clone();
                 let reload = spawner.spawn_blocking(move || {
-                    this.reload(at_once);
+                    this.reload(force);
                     this.warn(SystemClock.wall_ms());
                 });
                 // A panic has been logged already, and the next check may succeed.
@@ -165,22 +165,22 @@ impl Certificates {
             }
         };
         state.unreadable = 0;
-        let found = contents.fingerprint();
-        let is_settled = found == std::mem::replace(&mut state.last, found);
-        if found == state.used {
+        let fingerprint = contents.fingerprint();
+        let is_settled = fingerprint == std::mem::replace(&mut state.last, fingerprint);
+        if fingerprint == state.used {
             state.refused = None;
             return ReloadResult::Unchanged;
         }
         if !is_settled && !force {
             return ReloadResult::Unsettled;
         }
-        if state.refused == Some(found) && !force {
+        if state.refused == Some(fingerprint) && !force {
             return ReloadResult::Unchanged;
         }
         match self.files.settings(&contents) {
             Ok((settings, validity)) => {
                 self.current.store(Arc::new(settings));
-                (state.used, state.refused) = (found, None);
+                (state.used, state.refused) = (fingerprint, None);
                 *self.dates.lock() = Dates {
                     validity,
                     warned: None,
@@ -191,7 +191,7 @@ impl Certificates {
                 ReloadResult::Loaded
             }
             Err(error) => {
-                state.refused = Some(found);
+                state.refused = Some(fingerprint);
                 self.refuse(&error)
             }
         }

@@ -27,8 +27,10 @@ pub(super) fn client(
         if !is_trusted(client) {
             break;
         }
-        let Some(before) = address(hop) else { break };
-        client = before;
+        let Some(earlier_hop) = address(hop) else {
+            break;
+        };
+        client = earlier_hop;
     }
     client
 }
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
     use crate::config::IpNetwork;
 
-    fn seen(nearest: &str, lines: &[&str]) -> String {
+    fn client_of(nearest: &str, lines: &[&str]) -> String {
         let trusted: [IpNetwork; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
         let mut headers = HeaderMap::new();
         for line in lines {
@@ -65,28 +67,31 @@ mod tests {
 
     #[test]
     fn the_client_is_the_nearest_untrusted_address() {
-        assert_eq!(seen("10.0.0.1", &["192.0.2.7"]), "192.0.2.7");
-        assert_eq!(seen("10.0.0.1", &["192.0.2.7, 10.0.0.2"]), "192.0.2.7");
-        assert_eq!(seen("10.0.0.1", &["192.0.2.7", "10.0.0.2"]), "192.0.2.7");
+        assert_eq!(client_of("10.0.0.1", &["192.0.2.7"]), "192.0.2.7");
+        assert_eq!(client_of("10.0.0.1", &["192.0.2.7, 10.0.0.2"]), "192.0.2.7");
         assert_eq!(
-            seen("10.0.0.1", &["198.51.100.1, 192.0.2.7"]),
+            client_of("10.0.0.1", &["192.0.2.7", "10.0.0.2"]),
+            "192.0.2.7"
+        );
+        assert_eq!(
+            client_of("10.0.0.1", &["198.51.100.1, 192.0.2.7"]),
             "192.0.2.7",
             "the client itself wrote the first entry"
         );
         assert_eq!(
-            seen("fd00::1", &["2001:db8::7,::ffff:10.0.0.2"]),
+            client_of("fd00::1", &["2001:db8::7,::ffff:10.0.0.2"]),
             "2001:db8::7"
         );
-        assert_eq!(seen("10.0.0.1", &["10.0.0.9, 10.0.0.2"]), "10.0.0.9");
-        assert_eq!(seen("10.0.0.1", &["192.0.2.7:51234"]), "192.0.2.7");
-        assert_eq!(seen("10.0.0.1", &["[2001:db8::7]:443"]), "2001:db8::7");
-        assert_eq!(seen("10.0.0.1", &["[2001:db8::7]"]), "2001:db8::7");
+        assert_eq!(client_of("10.0.0.1", &["10.0.0.9, 10.0.0.2"]), "10.0.0.9");
+        assert_eq!(client_of("10.0.0.1", &["192.0.2.7:51234"]), "192.0.2.7");
+        assert_eq!(client_of("10.0.0.1", &["[2001:db8::7]:443"]), "2001:db8::7");
+        assert_eq!(client_of("10.0.0.1", &["[2001:db8::7]"]), "2001:db8::7");
     }
 
     #[test]
     fn the_header_of_an_untrusted_peer_is_ignored() {
-        assert_eq!(seen("192.0.2.1", &["198.51.100.1"]), "192.0.2.1");
-        assert_eq!(seen("192.0.2.1", &["10.0.0.1"]), "192.0.2.1");
+        assert_eq!(client_of("192.0.2.1", &["198.51.100.1"]), "192.0.2.1");
+        assert_eq!(client_of("192.0.2.1", &["10.0.0.1"]), "192.0.2.1");
     }
 
     #[test]
@@ -98,15 +103,15 @@ mod tests {
             "192.0.2.7,,",
             "_secret",
         ] {
-            assert_eq!(seen("10.0.0.1", &[line]), "10.0.0.1", "{line:?}");
+            assert_eq!(client_of("10.0.0.1", &[line]), "10.0.0.1", "{line:?}");
         }
-        assert_eq!(seen("10.0.0.1", &["unknown, 10.0.0.2"]), "10.0.0.2");
-        assert_eq!(seen("10.0.0.1", &[]), "10.0.0.1");
+        assert_eq!(client_of("10.0.0.1", &["unknown, 10.0.0.2"]), "10.0.0.2");
+        assert_eq!(client_of("10.0.0.1", &[]), "10.0.0.1");
     }
 
     #[test]
     fn the_number_of_hops_is_limited() {
         let line = ["10.0.0.9"; 10_000].join(",");
-        assert_eq!(seen("10.0.0.1", &["192.0.2.7", &line]), "10.0.0.9");
+        assert_eq!(client_of("10.0.0.1", &["192.0.2.7", &line]), "10.0.0.9");
     }
 }

@@ -119,6 +119,6 @@ mod tests {
         peer.read_to_end(&mut reply).await.expect("no reset");
         assert_eq!(reply, b"too much");
         drop(peer);
-        closing.await.expect("ends").expect("without an error");
+        closing.await.expect("no panic").expect("a clean shutdown");
     }
 }

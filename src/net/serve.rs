@@ -137,7 +137,7 @@ where
             let mut connection = pin!(connection);
             tokio::select! {
                 ended = &mut connection => return ended,
-                () = idle(&bytes, limits.idle_timeout) => {}
+                () = wait_until_idle(&bytes, limits.idle_timeout) => {}
                 () = ending.cancelled() => {}
                 () = stopping.cancelled() => {}
             }
@@ -169,11 +169,11 @@ impl CloseCounter {
 }
 
 /// Completes when the connection has had no traffic for between one and two times `timeout`.
-async fn idle(bytes: &AtomicU64, timeout: Duration) {
-    let mut seen = None;
+async fn wait_until_idle(bytes: &AtomicU64, timeout: Duration) {
+    let mut previous = None;
     loop {
-        let now = bytes.load(Ordering::Relaxed);
-        if seen.replace(now) == Some(now) {
+        let current = bytes.load(Ordering::Relaxed);
+        if previous.replace(current) == Some(current) {
             return;
         }
         tokio::time::sleep(timeout).await;

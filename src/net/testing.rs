@@ -9,11 +9,11 @@ use crate::config::TlsSection;
 /// A certificate authority.
 pub(super) struct TestCa {
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate, PEM.
+    /// The CA's own certificate in PEM format.
     pub(super) pem: String,
 }
 
-/// A certificate and its key, PEM.
+/// A certificate and its key in PEM format.
 pub(super) struct CertificatePair {
     pub(super) certificate: String,
     pub(super) key: String,
@@ -69,7 +69,7 @@ impl TlsDir {
         self.write("key.pem", &pair.key);
     }
 
-    /// The settings that name the files.
+    /// Returns TLS settings that refer to these files.
     pub(super) fn tls(&self) -> TlsSection {
         TlsSection {
             cert_file: Some(self.path("cert.pem")),

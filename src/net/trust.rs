@@ -118,7 +118,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TrustError> {
     Ok(bytes)
 }
 
-/// The certificates of a file, at least one.
+/// Reads the certificates in a file. Fails if there are none.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
     let missing_pem = |source| TrustError::MissingPem {
         path: path.to_owned(),
@@ -126,12 +126,12 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError>
         source,
     };
     let bytes = read(path)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let all = all.map_err(missing_pem)?;
-    if all.is_empty() {
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let parsed = parsed.map_err(missing_pem)?;
+    if parsed.is_empty() {
         return Err(missing_pem(pem::Error::NoItemsFound));
     }
-    Ok(all)
+    Ok(parsed)
 }
 
 /// Accepts the certificate that the file holds at this moment.

@@ -30,17 +30,17 @@ pub enum DateProblem {
 impl Validity {
     /// Returns the period, or `None` if the chain is empty or contains an invalid certificate.
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
-        let mut all: Option<Self> = None;
+        let mut overlap: Option<Self> = None;
         for der in chain {
             let (_, certificate) = X509Certificate::from_der(der).ok()?;
             let dates = certificate.validity();
             let (from_s, until_s) = (dates.not_before.timestamp(), dates.not_after.timestamp());
-            all = Some(all.map_or(Self { from_s, until_s }, |all| Self {
-                from_s: all.from_s.max(from_s),
-                until_s: all.until_s.min(until_s),
+            overlap = Some(overlap.map_or(Self { from_s, until_s }, |overlap| Self {
+                from_s: overlap.from_s.max(from_s),
+                until_s: overlap.until_s.min(until_s),
             }));
         }
-        all
+        overlap
     }
 
     /// Returns a warning about the validity period at this time, if there is one.

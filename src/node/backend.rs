@@ -46,10 +46,10 @@ use crate::view::reported;
 const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The timeout for fetching a reported body of several megabytes from another node.
-const BODY_WITHIN: Duration = Duration::from_secs(3);
+const BODY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for fetching replication progress from the leader.
-const PROGRESS_WITHIN: Duration = Duration::from_millis(250);
+const PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The time to wait for this node to observe a leadership transfer.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
@@ -83,10 +83,11 @@ pub struct NodeBackend {
     /// The agent server, unset while the node waits for its cluster.
     server: OnceLock<Arc<AgentServer>>,
     /// The history reader, set together with the agent server.
-    past: OnceLock<Arc<HistoryReader>>,
+    history: OnceLock<Arc<HistoryReader>>,
     started: AtomicBool,
     draining: AtomicBool,
-    moves: CancellationToken,
+    /// Cancelled when the node has joined another cluster.
+    moved: CancellationToken,
 }
 
 impl fmt::Debug for NodeBackend {
@@ -103,27 +104,30 @@ impl NodeBackend {
         Arc::new(Self {
             parts,
             server: OnceLock::new(),
-            past: OnceLock::new(),
+            history: OnceLock::new(),
             started: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            moves: CancellationToken::new(),
+            moved: CancellationToken::new(),
         })
     }
 
     /// Makes agents and their history available.
-    pub(super) fn set_server(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
-        drop(self.past.set(past));
+    pub(super) fn set_server(&self, server: Arc<AgentServer>, history: Arc<HistoryReader>) {
+        drop(self.history.set(history));
         drop(self.server.set(server));
     }
 
     fn reader(&self) -> Result<&HistoryReader, HistoryError> {
         let starting = || HistoryError::Unavailable("the node is starting".to_owned());
-        self.past.get().map(|past| &**past).ok_or_else(starting)
+        self.history
+            .get()
+            .map(|history| &**history)
+            .ok_or_else(starting)
     }
 
     /// Waits until the node has joined another cluster.
     pub(super) async fn wait_for_move(&self) {
-        self.moves.cancelled().await;
+        self.moved.cancelled().await;
     }
 
     /// Marks the node as started.
@@ -162,7 +166,7 @@ impl NodeBackend {
             return Ok(None);
         }
         let peers = &self.parts.peering.peers;
-        match peers.body(reported.home, reported.hash, BODY_WITHIN).await {
+        match peers.body(reported.home, reported.hash, BODY_TIMEOUT).await {
             // Verify the hash, since the peer's copy may be corrupt.
             Ok(body) => Ok(body
                 .filter(|body| Bodies::hash(body) == reported.hash)
@@ -215,11 +219,11 @@ impl NodeBackend {
             .map_err(|error| ClusterError::Token(error_chain(&error)))?;
         let parts = &self.parts;
         let first = Some(address.as_str()).filter(|address| !address.is_empty());
-        let near = first.or_else(|| token.addresses.first().map(|address| &**address));
+        let peer_address = first.or_else(|| token.addresses.first().map(|address| &**address));
         let own = self.consensus().status().node;
         let opened = parts
             .peering
-            .open(Some(own), near, &parts.peer_service)
+            .open(Some(own), peer_address, &parts.peer_service)
             .await;
         let opened = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let newcomer = JoiningNode {
@@ -242,7 +246,7 @@ impl NodeBackend {
         let pending_move = PendingMove::to(&joined, &newcomer, parts.clock.wall_ms());
         let saved = pending_move.save(&parts.config.node.data_dir);
         saved.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
-        self.moves.cancel();
+        self.moved.cancel();
         Ok(())
     }
 }
@@ -417,7 +421,7 @@ impl Backend for NodeBackend {
         health::of(
             (&self.consensus().status(), &self.unreachable()),
             &self.parts.store.disk(),
-            self.past.get().and_then(|past| past.last_error()),
+            self.history.get().and_then(|history| history.last_error()),
             self.parts.lag.reason(),
             health::listeners(certificates, self.server.get().map(Arc::as_ref)),
             self.started.load(Ordering::Acquire),
@@ -446,7 +450,7 @@ impl Backend for NodeBackend {
     }
 
     fn progress(&self) -> BoxFuture<'_, Option<Progress>> {
-        self.consensus().progress(PROGRESS_WITHIN).boxed()
+        self.consensus().progress(PROGRESS_TIMEOUT).boxed()
     }
 
     fn join_cluster(

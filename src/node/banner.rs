@@ -13,7 +13,7 @@ fn command(config: &Config, command: &str) -> String {
     }
 }
 
-/// Prints one screen on standard output.
+/// Prints the banner to standard output.
 pub fn print(running: &RunningNode, config: &Config) {
     let path = &config.opamp.path;
     let secure = |is_secure| if is_secure { "s" } else { "" };

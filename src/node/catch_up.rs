@@ -116,10 +116,10 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
             continue;
         };
         let applied = consensus.view().applied_index;
-        let late_ms = mark.observe(SystemClock.boot_ms(), committed, applied);
+        let lag_ms = mark.observe(SystemClock.boot_ms(), committed, applied);
         let was_behind = lag.reason().is_some();
-        if late_ms <= BEHIND_MAX_MS {
-            if was_behind && late_ms == 0 {
+        if lag_ms <= BEHIND_MAX_MS {
+            if was_behind && lag_ms == 0 {
                 tracing::info!(applied, "this node has caught up with its cluster");
                 lag.set(None);
             }
@@ -132,7 +132,7 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
                 "this node does not keep up with its cluster: it is not ready"
             );
         }
-        let (entries, seconds) = (committed.saturating_sub(applied), late_ms / 1_000);
+        let (entries, seconds) = (committed.saturating_sub(applied), lag_ms / 1_000);
         lag.set(Some(format!(
             "this node is {entries} entries behind its cluster, for {seconds} s"
         )));

@@ -19,11 +19,11 @@ use crate::agents::transitions;
 use crate::cluster::origin;
 use crate::config::Config;
 
-/// The sockets get this share of the drain time, the log the rest.
+/// The share of the drain time for closing sockets. The remainder is for the last writes to the log.
 const SOCKETS_SHARE: f64 = 0.8;
 
-/// The time that Postgres gets for the last events.
-const EXPORT_WITHIN: Duration = Duration::from_secs(5);
+/// The time limit for exporting the last events to Postgres.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval between checks for this node's removal.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -144,10 +144,10 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: Sh
     let unused = sockets.saturating_sub(used);
     let written = tokio::time::timeout((rest + unused) / 2, async {
         server.history.written().await;
-        parts.export.finished(EXPORT_WITHIN).await
+        parts.export.finished(EXPORT_TIMEOUT).await
     });
-    let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
-    let (written, has_left) = tokio::join!(written, left);
+    let leaving = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
+    let (written, has_left) = tokio::join!(written, leaving);
     if written != Ok(true) {
         tracing::warn!("the last history events could not be written in time");
     }

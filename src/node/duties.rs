@@ -41,9 +41,9 @@ pub(super) fn start(
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
     // These tasks stop last, because the node must stay live until all batches are committed.
-    let last = &server.tasks;
-    last.spawn(batches::drive(server.clone(), last.stopping()));
-    last.spawn(liveness::drive(server.clone(), last.stopping()));
+    let final_tasks = &server.tasks;
+    final_tasks.spawn(batches::drive(server.clone(), final_tasks.stopping()));
+    final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
     server.changes.check_all();
     let duties = background.group();
     let exported = ExportProgress::new(config.postgres.url.is_some());

@@ -50,7 +50,7 @@ fn is_member(status: &RaftStatus) -> bool {
     members.any(|member| *member == status.node)
 }
 
-/// A missing quorum only degrades the node, because it still serves agents.
+/// Returns the health of Raft. A missing quorum only degrades the node, because the node still serves agents.
 fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth {
     if status.quorum {
         return SubsystemHealth::ok();
@@ -61,8 +61,9 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
     ))
 }
 
-/// The health of open listeners. A problem only degrades the node, because it would affect all nodes at once and
-/// connected agents are still served.
+/// Returns the health of the open listeners.
+///
+/// A problem only degrades the node, because it would affect all nodes at once, and connected agents are still served.
 pub(super) fn listeners(
     certificates: Vec<(DateProblem, String)>,
     server: Option<&AgentServer>,

@@ -45,8 +45,9 @@ impl ListenerCertificates {
 
     /// Returns the certificates' validity problems at `wall_ms`, with descriptions.
     pub(super) fn date_problems(&self, wall_ms: u64) -> Vec<(DateProblem, String)> {
-        let all = self.opamp.iter().chain(&self.admin);
-        all.filter_map(|certificates| certificates.date_problem(wall_ms))
+        let configured = self.opamp.iter().chain(&self.admin);
+        configured
+            .filter_map(|certificates| certificates.date_problem(wall_ms))
             .collect()
     }
 

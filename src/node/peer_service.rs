@@ -33,11 +33,11 @@ const UNAVAILABLE: u16 = 503;
 /// before the log starts.
 #[derive(Debug)]
 pub struct PeerService {
-    /// The ID in the data directory. It tells seeds that this node is not empty while its log is loading.
+    /// The node ID stored in the data directory. While the log loads, it shows other seeds that this node has data.
     stored: Option<NodeId>,
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
-    past: OnceLock<Arc<HistoryReader>>,
+    history: OnceLock<Arc<HistoryReader>>,
     meter: OnceLock<Arc<UsageMeter>>,
 }
 
@@ -49,7 +49,7 @@ impl PeerService {
             stored,
             log: watch::Sender::new(None),
             server: OnceLock::new(),
-            past: OnceLock::new(),
+            history: OnceLock::new(),
             meter: OnceLock::new(),
         })
     }
@@ -61,7 +61,7 @@ impl PeerService {
 
     /// Starts serving the calls about agents and their history.
     pub fn set_server(&self, server: Arc<AgentServer>, reader: Arc<HistoryReader>) {
-        drop(self.past.set(reader));
+        drop(self.history.set(reader));
         drop(self.server.set(server));
     }
 
@@ -193,7 +193,7 @@ fn refusal(rejection: &Rejection) -> (&'static str, String) {
         (Rejection::JoinTokenExpired, "join_token_expired"),
         (Rejection::JoinTokenSpent, "join_token_spent"),
     ];
-    let code = codes.iter().find(|(known, _)| known == rejection);
+    let code = codes.iter().find(|(candidate, _)| candidate == rejection);
     let code = match code {
         Some((_, code)) => code,
         None if matches!(rejection, Rejection::NodeIdTaken(_)) => "node_id_taken",
@@ -305,7 +305,7 @@ impl PeerHandler for PeerService {
 
     fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, PartialPage> {
         async move {
-            let Some(reader) = self.past.get() else {
+            let Some(reader) = self.history.get() else {
                 return PartialPage::default();
             };
             reader.read_local(query).await.unwrap_or_else(|error| {

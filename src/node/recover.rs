@@ -1,4 +1,4 @@
-//! Turns the data directory of a stopped member into that of a new cluster of one.
+//! Turns the data directory of a stopped member into that of a new single-node cluster.
 //!
 //! The new state is built beside the old one, through a backup. Renaming its directory commits the recovery. The
 //! files are exchanged afterwards, and the next start completes that exchange after a crash.
@@ -24,19 +24,19 @@ use crate::cluster::peer::{AddressBook, PeerAnswer, PeerCall};
 use crate::cluster::{Peering, Superseded, rebuild};
 use crate::config::Config;
 
-/// The directory of the new state while it is written.
+/// The name of the directory in which the new state is built.
 const BUILDING: &str = "recovering";
 
-/// The same directory once it is complete.
+/// The name of that directory once it is complete.
 const COMMITTED: &str = "recovered";
 
-/// The directory inside it that receives the old files.
+/// The subdirectory that receives the old files.
 const PREVIOUS: &str = "previous";
 
 /// The files that a recovery replaces.
 const REPLACED: [&str; 4] = ["format", "peers.json", "identity.json", "store"];
 
-/// The free space that reading a store needs. It is low, so that a full disk can be saved to another one.
+/// The free space needed to read a store. It is low, so a node with a full disk can be backed up to another disk.
 const READ_WATERMARK_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The time limit for another member to answer.
@@ -47,7 +47,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct StoppedNode {
     /// The ID of the node.
     pub node: NodeId,
-    /// Everything that the node has received.
+    /// The state after replaying every entry that the node has received.
     pub state: ReplayedStore,
     data_dir: PathBuf,
 }
@@ -173,7 +173,8 @@ impl StoppedNode {
             cluster: Some(lineage),
         }
         .write(building)?;
-        // Old members have higher terms, so they must never be trusted again. The node's own entry opens its listener.
+        // Old members have higher terms, so they must never be trusted again. Keep only this node's own entry, which
+        // makes it open its peer listener.
         let book = AddressBook::load(&self.data_dir)?;
         book.set(book.of(node).map(|own| (node, own)).into_iter().collect());
         book.save(building)?;

@@ -23,7 +23,7 @@ pub struct RestoreReport {
     pub summary: Summary,
     /// The lineage of the new cluster.
     pub lineage: u128,
-    /// Its only node.
+    /// The only node of the new cluster.
     pub node: NodeId,
 }
 
@@ -61,31 +61,31 @@ pub fn restore(
 ) -> Result<RestoreReport, RestoreError> {
     // Check this before reading a large file.
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
-    let checked = VerifiedBackup::read(&file)?;
-    let begin = NewCluster {
+    let verified = VerifiedBackup::read(&file)?;
+    let new_cluster = NewCluster {
         node: choose_id(&file, configured)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
         is_survivor: false,
     };
-    let summary = checked.summary().clone();
-    let header = checked.header().clone();
-    let restored = checked.restore(data_dir, begin, &StoreOptions::default())?;
+    let summary = verified.summary().clone();
+    let header = verified.header().clone();
+    let restored = verified.restore(data_dir, new_cluster, &StoreOptions::default())?;
     NodeIdentity {
-        node: begin.node,
-        cluster: Some(begin.lineage),
+        node: new_cluster.node,
+        cluster: Some(new_cluster.lineage),
     }
     .write(data_dir)?;
     restored.finish()?;
     Ok(RestoreReport {
         header,
         summary,
-        lineage: begin.lineage,
-        node: begin.node,
+        lineage: new_cluster.lineage,
+        node: new_cluster.node,
     })
 }
 
-/// Chooses an ID that the cluster in the backup has not removed, because such a node refuses to start.
+/// Chooses an ID that the cluster in the backup has not removed, because a removed node refuses to start.
 fn choose_id(mut file: &File, configured: Option<u64>) -> Result<NodeId, RestoreError> {
     let wanted = NodeId(configured.unwrap_or(FOUNDER));
     file.rewind()?;

@@ -71,10 +71,10 @@ pub(super) async fn may_use_log(
     else {
         return Ok(true);
     };
-    let file = |what| move |source| RunError::File { what, source };
+    let file_error = |what| move |source| RunError::File { what, source };
     let last = last_index(store.log(), &*store.rows())
         .await
-        .map_err(file("the log"))?;
+        .map_err(file_error("the log"))?;
     let check = async { Ok(cluster::check_restart(peering.clone(), identity, last).await) };
     let (check, ()) = tokio::try_join!(check, Superseded::ask(peering, identity, |_| true))?;
     match check {
@@ -125,8 +125,8 @@ pub(super) async fn open_log(
 ) -> Result<(), RunError> {
     let node = consensus.status().node;
     if start == LogStart::Emptied {
-        let left = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
-        left.map_err(|source| RunError::File {
+        let result = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
+        result.map_err(|source| RunError::File {
             what: "the rebuild of this node",
             source,
         })?;

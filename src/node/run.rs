@@ -363,7 +363,7 @@ fn server(
     Ok((server, history))
 }
 
-/// The tasks of a running node, grouped in the way that a drain stops them.
+/// The tasks of a running node, in groups that a drain stops one after the other.
 #[derive(Debug)]
 pub(super) struct NodeTasks {
     /// The agents' listener and its sockets.

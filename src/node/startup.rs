@@ -47,7 +47,7 @@ impl Timings for ProposalMetrics {
 /// The replicated log and its dedicated runtime, on which no other work delays heartbeats.
 #[derive(Debug)]
 pub(super) struct RunningLog {
-    /// The handle.
+    /// The handle for proposals and reads.
     pub(super) consensus: Consensus,
     threads: RaftRuntime,
 }
@@ -122,7 +122,7 @@ impl RunningLog {
         Ok(Self { consensus, threads })
     }
 
-    /// Ends the log after everything acknowledged is durable.
+    /// Stops the log once all acknowledged entries are durable.
     pub(super) async fn stop(self) {
         self.consensus.shutdown().await;
         drop(self.threads);
@@ -222,8 +222,8 @@ pub(super) async fn register(
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let outcome = propose_at_startup(consensus, node, Proposal::Initialize { lineage }).await?;
-        let founded = Outcome::Rejected(Rejection::AlreadyFounded);
-        if outcome != Outcome::Done && outcome != founded {
+        let already_founded = Outcome::Rejected(Rejection::AlreadyFounded);
+        if outcome != Outcome::Done && outcome != already_founded {
             return Err(RunError::Refused(Box::new(outcome)));
         }
         let level = FEATURE_LEVEL;

@@ -44,7 +44,7 @@ pub(super) struct UsageMeter {
     config: Config,
     server: Arc<AgentServer>,
     history: Arc<HistoryReader>,
-    /// The main runtime. Calls of peers arrive on that of Raft, which must not host connections to Postgres.
+    /// The main runtime. Calls from peers arrive on the Raft runtime, which must not run Postgres connections.
     runtime: Handle,
 }
 
@@ -124,7 +124,7 @@ impl UsageMeter {
         })
     }
 
-    /// Scans the fleet and reads files.
+    /// Takes the local readings. Blocks, because it scans the fleet and reads files.
     fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
         let (config, server) = (&self.config, &self.server);
         let (fleet, status) = (&server.consensus.view().fleet, server.consensus.status());
@@ -200,7 +200,7 @@ impl UsageMeter {
 fn needed_entries(status: &RaftStatus, entries_max: u64) -> Option<u64> {
     let slowest = status.matched.iter().map(|(_, index)| *index).min()?;
     let needed = status.last_log_index.saturating_sub(slowest);
-    // The limit in bytes can end the log earlier.
+    // The size limit can purge entries that a member needs before `entries_max` is reached.
     Some(if slowest < status.purged_index {
         needed.max(entries_max)
     } else {

@@ -24,7 +24,7 @@ const DRIFT_MAX_MS: u64 = 1_000;
 /// The time for which the leader reuses the clock readings of other voters.
 const CLOCK_QUERY_PERIOD_MS: u64 = 30_000;
 
-/// Runs until `stop`.
+/// Records the offset whenever this node is the leader. Runs until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -96,8 +96,8 @@ fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.
 fn has_drifted(recorded: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
-    let ahead = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
-    let difference = ahead(wall_ms, fleet_ms) - ahead(recorded.wall_ms, recorded.at_ms);
+    let offset = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
+    let difference = offset(wall_ms, fleet_ms) - offset(recorded.wall_ms, recorded.at_ms);
     difference.unsigned_abs() > u128::from(DRIFT_MAX_MS)
 }
 

@@ -28,14 +28,13 @@ pub(super) struct Overloaded {
     pub(super) retry_after_seconds: u64,
 }
 
-/// One connection in thousandths.
+/// The cost of one connection. Budgets are counted in thousandths of a connection.
 const ONE: u64 = 1000;
 
-/// The accept rate divided by this is the rate of handshakes that only deliver a refusal.
+/// Handshakes that only deliver a refusal are limited to the accept rate divided by this number.
 const REFUSAL_SHARE: u64 = 2;
 
-/// The accept rate divided by this is the rate of handshakes for clients that recently failed to
-/// authenticate.
+/// Handshakes with clients that recently failed to authenticate are limited to the accept rate divided by this number.
 const SUSPECT_SHARE: u64 = 10;
 
 impl Admission {

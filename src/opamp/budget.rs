@@ -16,7 +16,7 @@ const LARGE_BYTES: u64 = 64 * 1024;
 /// The budget is counted in KiB, so that any size fits a permit count.
 const UNIT_BYTES: u64 = 1024;
 
-/// The budget of a node, unless four messages of the largest size need more.
+/// The minimum budget of a node. It is raised if necessary to fit four messages of the maximum size.
 const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
 /// The memory budget shared by all large messages.
@@ -29,7 +29,7 @@ pub(super) struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// A budget for messages of at most `message_bytes_max`.
+    /// Creates a budget for messages of at most `message_bytes_max`.
     pub(super) fn new(message_bytes_max: usize) -> Self {
         let largest = u64::try_from(message_bytes_max).unwrap_or(u64::MAX);
         let bytes = largest.saturating_mul(4).max(BUDGET_BYTES_MIN);
@@ -65,7 +65,7 @@ pub(super) struct Reservation {
 }
 
 impl Reservation {
-    /// Ready when a message of `bytes` fits.
+    /// Polls until a message of `bytes` fits into the budget.
     pub(super) fn poll_reserve(&mut self, bytes: u64, cx: &mut Context<'_>) -> Poll<()> {
         if bytes <= LARGE_BYTES {
             return Poll::Ready(());
@@ -107,35 +107,36 @@ mod tests {
     #[tokio::test]
     async fn partial_messages_do_not_deadlock() {
         let budget = MemoryBudget::new(64 * 1024 * 1024);
-        let mut all: Vec<_> = (0..8).map(|_| budget.reservation()).collect();
-        for reservation in &mut all {
+        let mut reservations: Vec<_> = (0..8).map(|_| budget.reservation()).collect();
+        for reservation in &mut reservations {
             reservation.reserve(32 * 1024 * 1024).await;
         }
         // The budget is exhausted, and every message needs more.
-        let mut rest = futures_util::stream::FuturesUnordered::new();
-        for mut reservation in all {
-            rest.push(async move {
+        let mut growing = futures_util::stream::FuturesUnordered::new();
+        for mut reservation in reservations {
+            growing.push(async move {
                 reservation.reserve(64 * 1024 * 1024).await;
             });
         }
-        let ended = async { while futures_util::StreamExt::next(&mut rest).await.is_some() {} };
+        let ended = async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
         tokio::time::timeout(Duration::from_secs(5), ended)
             .await
-            .expect("all of them end");
+            .expect("every reservation is granted");
         assert_eq!(budget.units.available_permits(), 256 * 1024);
     }
 
     #[tokio::test]
     async fn large_messages_wait_for_each_other_and_small_ones_do_not() {
         let budget = MemoryBudget::new(64 * 1024 * 1024);
-        let mut all = budget.reservation();
-        all.reserve(256 * 1024 * 1024).await;
+        let mut whole_budget = budget.reservation();
+        whole_budget.reserve(256 * 1024 * 1024).await;
         let mut small = budget.reservation();
         small.reserve(LARGE_BYTES).await;
         let mut large = budget.reservation();
-        let waits = tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
-        assert!(waits.await.is_err());
-        drop(all);
+        let attempt =
+            tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
+        assert!(attempt.await.is_err());
+        drop(whole_budget);
         large.reserve(LARGE_BYTES + 1).await;
         large.reserve(10 * 1024 * 1024).await;
         let acquired = large

@@ -43,7 +43,7 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
     for value in headers.get_all(ACCEPT_ENCODING) {
         let Ok(value) = value.to_str() else { continue };
         for item in value.split(',') {
-            let (token, quality) = weighted(item);
+            let (token, quality) = parse_weighted(item);
             if is_gzip(token) {
                 gzip = Some(quality);
             } else if token == "*" {
@@ -58,17 +58,17 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
 }
 
 /// Parses a token and its weight in thousandths. An invalid weight counts as 0.
-fn weighted(item: &str) -> (&str, u16) {
+fn parse_weighted(item: &str) -> (&str, u16) {
     let mut parts = item.split(';').map(str::trim);
     let token = parts.next().unwrap_or_default();
     let weight = parts.find_map(|part| {
         let (name, value) = part.split_once('=')?;
         name.trim().eq_ignore_ascii_case("q").then(|| value.trim())
     });
-    (token, weight.map_or(1000, thousandths))
+    (token, weight.map_or(1000, parse_thousandths))
 }
 
-fn thousandths(weight: &str) -> u16 {
+fn parse_thousandths(weight: &str) -> u16 {
     let (whole, fraction) = weight.split_once('.').unwrap_or((weight, ""));
     let digits = fraction.len() <= 3 && fraction.bytes().all(|b| b.is_ascii_digit());
     match (whole, digits) {
@@ -96,10 +96,10 @@ pub(super) enum GunzipError {
 /// # Errors
 /// Fails if the data is invalid or too large.
 pub(super) fn gunzip(compressed: &[u8], limit: usize) -> Result<Bytes, GunzipError> {
-    let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
+    let read_limit = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
     let mut body = Vec::with_capacity(compressed.len().saturating_mul(2).min(limit));
     MultiGzDecoder::new(compressed)
-        .take(most)
+        .take(read_limit)
         .read_to_end(&mut body)
         .map_err(|_| GunzipError::Broken)?;
     if body.len() > limit {
@@ -176,9 +176,9 @@ mod tests {
     #[test]
     fn gzip_round_trips_within_the_limit() {
         let body = vec![42; 100_000];
-        let compressed = gzip(&body).expect("packs");
+        let compressed = gzip(&body).expect("compresses");
         assert!(compressed.len() < 1000);
-        assert_eq!(gunzip(&compressed, 100_000).expect("unpacks"), body);
+        assert_eq!(gunzip(&compressed, 100_000).expect("decompresses"), body);
         assert_eq!(gunzip(&compressed, 99_999), Err(GunzipError::TooLarge));
         assert_eq!(
             gunzip(&compressed[..compressed.len() - 1], 100_000),

@@ -71,7 +71,7 @@ pub enum Push {
 pub struct MessageReply {
     /// The reply, framed for the transport.
     pub bytes: Bytes,
-    /// The message was malformed: a peer that sends many is slowed down (C-298).
+    /// Whether the message was malformed. A peer that sends many malformed messages is throttled (C-298).
     pub malformed: bool,
 }
 
@@ -144,5 +144,5 @@ pub trait AgentConnection: Send + Sync + 'static {
     fn pong(&mut self);
 
     /// Called exactly once, when the socket has closed.
-    fn closed(self, how: CloseReason) -> impl Future<Output = ()> + Send;
+    fn closed(self, reason: CloseReason) -> impl Future<Output = ()> + Send;
 }

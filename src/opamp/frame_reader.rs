@@ -16,10 +16,10 @@ use tokio::task::coop::poll_proceed;
 
 use super::budget::{MemoryBudget, Reservation};
 
-/// Bytes taken from a socket at once.
+/// The maximum number of bytes per read from a socket.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
-/// A frame header has at most this many bytes: two, a length of eight, a mask of four.
+/// The maximum size of a frame header: 2 fixed bytes, 8 for the length and 4 for the mask.
 const HEADER_BYTES_MAX: usize = 14;
 
 thread_local! {
@@ -37,7 +37,7 @@ enum FramePosition {
 
 const FRAME_START: FramePosition = FramePosition::Header([0; HEADER_BYTES_MAX], 0);
 
-/// A stream that is aligned to frames.
+/// A stream whose reads end at frame boundaries.
 #[derive(Debug)]
 pub(super) struct FrameReader<S> {
     stream: S,
@@ -267,10 +267,10 @@ mod tests {
     fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
         let mut out = vec![first_byte];
         match payload.len() {
-            short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("short")),
+            short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("fits into u8")),
             medium @ 126..65_536 => {
                 out.push(0x80 | 126);
-                out.extend(u16::try_from(medium).expect("medium").to_be_bytes());
+                out.extend(u16::try_from(medium).expect("fits into u16").to_be_bytes());
             }
             long => {
                 out.push(0x80 | 127);
@@ -309,21 +309,23 @@ mod tests {
                 }
                 client
             });
-            let mut got: Vec<u8> = Vec::new();
+            let mut received: Vec<u8> = Vec::new();
             let mut was_ahead = false;
             let mut buf = vec![0; capacity];
-            while got.len() < all.len() {
+            while received.len() < all.len() {
                 let read = reader.read(&mut buf).await.expect("reads");
-                let before = got.len();
-                got.extend(&buf[..read]);
-                let crossed = ends.iter().any(|end| before < *end && got.len() > *end);
+                let before = received.len();
+                received.extend(&buf[..read]);
+                let crossed = ends
+                    .iter()
+                    .any(|end| before < *end && received.len() > *end);
                 assert!(!crossed, "a read crossed the end of a frame");
                 was_ahead |= reader.has_frame_ahead();
             }
             assert!(was_ahead || step < 1000, "whole frames are seen ahead");
-            assert_eq!(got, all);
+            assert_eq!(received, all);
             assert!(!reader.is_inside_message());
-            drop(sender.await.expect("ends"));
+            drop(sender.await.expect("the sender finishes"));
         }
     }
 

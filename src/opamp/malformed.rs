@@ -18,7 +18,7 @@ const COST_MS: u64 = 250;
 /// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MalformedLimiter {
-    /// When everything so far would have been sent at the allowed rate.
+    /// The time at which all malformed messages so far would have arrived at the allowed rate.
     paid_until_ms: u64,
 }
 

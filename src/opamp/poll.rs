@@ -123,30 +123,34 @@ async fn collect(
     mut body: Incoming,
     limit: usize,
 ) -> Result<Bytes, BodyError> {
-    let mut first = Bytes::new();
-    let mut all = BytesMut::new();
+    let mut first_chunk = Bytes::new();
+    let mut joined = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| BodyError::BrokenBody)?;
         let Ok(data) = frame.into_data() else {
             continue;
         };
-        let bytes = first.len() + all.len() + data.len();
+        let bytes = first_chunk.len() + joined.len() + data.len();
         if bytes > limit {
             return Err(BodyError::TooLarge);
         }
         reservation.reserve(bytes as u64).await;
         // Most bodies arrive in one chunk, which needs no copy.
-        if first.is_empty() && all.is_empty() {
-            first = data;
+        if first_chunk.is_empty() && joined.is_empty() {
+            first_chunk = data;
         } else {
-            all.extend_from_slice(&std::mem::take(&mut first));
-            all.extend_from_slice(&data);
+            joined.extend_from_slice(&std::mem::take(&mut first_chunk));
+            joined.extend_from_slice(&data);
         }
         if body.is_end_stream() {
             break;
         }
     }
-    Ok(if all.is_empty() { first } else { all.freeze() })
+    Ok(if joined.is_empty() {
+        first_chunk
+    } else {
+        joined.freeze()
+    })
 }
 
 async fn decompress<A: AgentHandler>(

@@ -12,7 +12,7 @@ use http_body_util::Full;
 
 use super::exchange::AuthFailure;
 
-/// The content type of both directions; some clients compare it exactly.
+/// The content type of requests and responses. Some clients compare it exactly.
 pub(super) const PROTOBUF: &str = "application/x-protobuf";
 
 /// Builds a plain text response.

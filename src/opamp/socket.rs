@@ -39,7 +39,7 @@ const READ_BUFFER_BYTES: usize = 256;
 /// Larger messages are fragmented to this size, which bounds the write buffer.
 const FRAME_BYTES: usize = 4096;
 
-/// The socket is closed after this many ping intervals without a frame, or inside one message.
+/// The socket is closed after this many ping intervals without a frame, or without completing a message.
 const QUIET_INTERVALS_MAX: u8 = 2;
 
 /// Spawns the task that takes over the connection after the 101 response.
@@ -76,7 +76,7 @@ pub(super) fn open<A: AgentHandler>(
             tokio::time::sleep(shared.drain_delay()).await;
         });
         while socket.serve(draining.as_mut()).await == AfterServe::Rewrap {
-            socket = Box::pin(socket.rewrapped()).await;
+            socket = Box::pin(socket.replace_buffers()).await;
         }
         Box::pin(socket.finish()).await;
         drop(permit);
@@ -92,15 +92,15 @@ struct Socket<C, S> {
     limiter: MalformedLimiter,
     ping: Interval,
     /// Ping intervals since the last frame.
-    quiet: u8,
-    /// Ping intervals inside one message.
-    unfinished: u8,
-    /// The buffers have grown for a large message.
+    quiet_intervals: u8,
+    /// Ping intervals since the current, incomplete message began.
+    unfinished_intervals: u8,
+    /// Whether the buffers have grown for a large message.
     grown: bool,
     /// Whether written messages are still buffered. Replies to pipelined messages share a flush.
     unflushed: bool,
     /// The close reason, valid once the socket has closed.
-    how: CloseReason,
+    close_reason: CloseReason,
 }
 
 /// The step after [`Socket::serve`] returns.
@@ -128,16 +128,16 @@ where
         ping.reset();
         Self {
             ping,
-            stream: wrapped(reader, message_bytes_max).await,
+            stream: wrap_in_websocket(reader, message_bytes_max).await,
             agents,
             message_bytes_max,
             write_timeout: shared.limits.write_timeout,
             limiter: MalformedLimiter::default(),
-            quiet: 0,
-            unfinished: 0,
+            quiet_intervals: 0,
+            unfinished_intervals: 0,
             grown: false,
             unflushed: false,
-            how: CloseReason::Lost,
+            close_reason: CloseReason::Lost,
         }
     }
 
@@ -169,13 +169,13 @@ where
                 break reason;
             }
         };
-        self.how = reason;
+        self.close_reason = reason;
         AfterServe::End
     }
 
     /// Notifies the handler immediately, then shuts the connection down gracefully.
     async fn finish(self: Box<Self>) {
-        self.agents.closed(self.how).await;
+        self.agents.closed(self.close_reason).await;
         let mut reader = self.stream.into_inner();
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
@@ -201,7 +201,7 @@ where
         &mut self,
         incoming: Option<Result<Message, Error>>,
     ) -> Result<(), CloseReason> {
-        self.quiet = 0;
+        self.quiet_intervals = 0;
         match incoming {
             Some(Ok(Message::Binary(payload))) => self.message(payload).await,
             Some(Ok(Message::Text(_))) => {
@@ -227,7 +227,7 @@ where
     }
 
     async fn message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
-        self.unfinished = 0;
+        self.unfinished_intervals = 0;
         self.grown |= payload.len() > READ_BUFFER_BYTES;
         let response = self.agents.message(payload).await;
         self.stream.get_mut().message_done();
@@ -256,9 +256,9 @@ where
     async fn tick(&mut self) -> Result<(), CloseReason> {
         let reader = self.stream.get_ref();
         if !reader.is_inside_message() {
-            self.unfinished = 0;
-        } else if self.unfinished < QUIET_INTERVALS_MAX {
-            self.unfinished += 1;
+            self.unfinished_intervals = 0;
+        } else if self.unfinished_intervals < QUIET_INTERVALS_MAX {
+            self.unfinished_intervals += 1;
         } else {
             rejected(if reader.waits_for_budget() {
                 RejectReason::Overload
@@ -269,10 +269,10 @@ where
                 .await;
             return Err(CloseReason::Violation);
         }
-        if self.quiet >= QUIET_INTERVALS_MAX {
+        if self.quiet_intervals >= QUIET_INTERVALS_MAX {
             return Err(CloseReason::Silent);
         }
-        self.quiet += 1;
+        self.quiet_intervals += 1;
         let ping = self.stream.send(Message::Ping(Bytes::new()));
         with_timeout(self.write_timeout, ping).await
     }
@@ -362,15 +362,15 @@ where
 
     /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::push_and_flush`] has
     /// flushed, and the reader keeps what it read ahead.
-    async fn rewrapped(mut self: Box<Self>) -> Box<Self> {
+    async fn replace_buffers(mut self: Box<Self>) -> Box<Self> {
         let limit = self.message_bytes_max;
-        self.stream = wrapped(self.stream.into_inner(), limit).await;
+        self.stream = wrap_in_websocket(self.stream.into_inner(), limit).await;
         self.grown = false;
         self
     }
 }
 
-async fn wrapped<S: AsyncRead + AsyncWrite + Unpin>(
+async fn wrap_in_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     reader: FrameReader<S>,
     message_bytes_max: usize,
 ) -> WebSocketStream<FrameReader<S>> {
@@ -382,11 +382,11 @@ async fn wrapped<S: AsyncRead + AsyncWrite + Unpin>(
     WebSocketStream::from_raw_socket(reader, Role::Server, Some(config)).await
 }
 
-/// Writes a message in fragments, each of which must be accepted within `stall`.
+/// Writes a message in fragments, each of which must be accepted within `fragment_timeout`.
 async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut WebSocketStream<FrameReader<S>>,
     bytes: Bytes,
-    stall: Duration,
+    fragment_timeout: Duration,
 ) -> Result<(), CloseReason> {
     let last = bytes.len().div_ceil(FRAME_BYTES) - 1;
     for (index, part) in bytes.chunks(FRAME_BYTES).enumerate() {
@@ -396,7 +396,7 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
             Data::Continue
         };
         let frame = Frame::message(bytes.slice_ref(part), OpCode::Data(data), index == last);
-        with_timeout(stall, stream.feed(Message::Frame(frame))).await?;
+        with_timeout(fragment_timeout, stream.feed(Message::Frame(frame))).await?;
     }
     Ok(())
 }

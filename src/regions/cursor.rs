@@ -5,7 +5,7 @@ use std::fmt;
 
 use ampora_raft::records::Regions;
 
-/// Occurs neither in names nor in positions, and needs no escaping in a URL.
+/// The separator between the parts of a cursor. It occurs neither in region names nor in positions, and is URL-safe.
 pub(crate) const SEPARATOR: char = '~';
 const POSITION_BYTES_MAX: usize = 256;
 
@@ -38,8 +38,8 @@ impl Cursor {
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, (region, position)) in self.0.iter().enumerate() {
-            if at > 0 {
+        for (index, (region, position)) in self.0.iter().enumerate() {
+            if index > 0 {
                 write!(f, "{SEPARATOR}")?;
             }
             write!(f, "{region}{SEPARATOR}{position}")?;
@@ -48,7 +48,7 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// Returns `true` if a text can be a part of a cursor without changing the other parts.
+/// Returns `true` if `text` is short and has only characters that are safe inside a cursor.
 pub(super) fn is_position(text: &str) -> bool {
     (1..=POSITION_BYTES_MAX).contains(&text.len())
         && text

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 
-/// The maximum number of characters that a message takes from another region.
+/// The maximum number of characters that an error message quotes from another region's answer.
 const QUOTED_CHARS_MAX: usize = 512;
 
 /// A failed call. The messages continue a sentence that names the region.
@@ -37,15 +37,15 @@ pub enum CallError {
     /// The answer exceeds this number of bytes.
     #[error("its answer exceeds {} KiB", .0 / 1024)]
     TooLarge(usize),
-    /// The answer is not what the call returns.
+    /// The answer does not have the expected format.
     #[error("its answer is not valid: {0}")]
     Invalid(String),
-    /// The region answered with a problem.
+    /// The region answered with a problem document.
     #[error("{detail}")]
     Refused {
         /// The code of the problem, which this version may not know.
         code: String,
-        /// Its description.
+        /// The description of the problem.
         detail: String,
     },
 }
@@ -62,7 +62,7 @@ impl CallError {
         }
     }
 
-    /// Classifies an answer without success.
+    /// Classifies an answer whose status is not 2xx.
     pub(super) fn of_answer(status: StatusCode, body: &[u8]) -> Self {
         #[derive(Deserialize)]
         struct Refusal {

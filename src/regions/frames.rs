@@ -10,7 +10,7 @@ use super::{CallError, wire};
 /// The maximum size of one event.
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
-/// Returns `true` if events of this kind cross regions.
+/// Returns `true` if events of this kind are shared with other regions.
 pub(crate) fn is_shared(kind: &str) -> bool {
     matches!(
         kind.split('.').next(),
@@ -26,7 +26,7 @@ pub(crate) struct EventData {
     pub(crate) object: Box<RawValue>,
 }
 
-/// An event, an id, both, or only a comment.
+/// One frame of an event stream. It holds an event, an id, both, or only a comment.
 #[derive(Debug, Default)]
 pub(crate) struct Frame {
     pub(crate) data: Option<EventData>,

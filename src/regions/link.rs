@@ -26,13 +26,14 @@ use crate::telemetry;
 
 /// The maximum number of event streams. A connection carries 128 requests at a time.
 const STREAMS_MAX: usize = 64;
-/// The flow control window of a request. That of the connection is the sum, so a stalled stream delays no other.
+/// The flow control window of a request. The connection's window is the sum of all of them, so a stalled stream does
+/// not delay others.
 const WINDOW_BYTES: u32 = 256 * 1024;
-/// The head start of each address over the next one.
+/// The delay between connection attempts to successive addresses.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);
-/// The idle time before a ping, and the time limit of its answer. It ends streams on a dead connection.
+/// The idle time before a ping, and also the timeout for its answer. Pings end the streams of a dead connection.
 const PING_AFTER: Duration = Duration::from_secs(10);
-/// The maximum size of a problem.
+/// The maximum size of a problem document.
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -74,7 +75,8 @@ pub(crate) struct RegionEvents {
 }
 
 impl RegionEvents {
-    /// Returns the next chunk. The stream ends when the link leaves its node, which may have lost its cluster.
+    /// Returns the next chunk. The stream ends when the link disconnects, because the remote node may no longer belong
+    /// to its cluster.
     pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
         let frame = self.abandoned.run_until_cancelled(self.body.frame()).await;
         frame??.ok()?.into_data().ok()
@@ -84,7 +86,7 @@ impl RegionEvents {
 impl Link {
     /// Creates a client that authenticates with `key` and trusts only the keys of `roster`.
     pub fn new(name: Arc<str>, key: Arc<NodeKey>, roster: Roster) -> Self {
-        // The nodes of a cluster prefer different nodes of the region.
+        // Derive the first address from this node's key, to spread connections over the region's nodes.
         let first = usize::from(key.key_hash()[0]);
         Self {
             name,
@@ -122,7 +124,7 @@ impl Link {
     /// Sends a request and returns a successful answer of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// Fails if the region refuses the request, or its answer is not complete `within` the time.
+    /// Fails if the region refuses the request, or its answer is not complete in the time `within`.
     pub async fn call(
         &self,
         request: Request<Bytes>,
@@ -195,11 +197,11 @@ impl Link {
             (state.roster.clone(), state.first)
         };
         let mut attempts = FuturesUnordered::new();
-        for (turn, position) in (0..).zip(first..first + roster.addresses.len()) {
+        for (rank, position) in (0..).zip(first..first + roster.addresses.len()) {
             attempts.push(self.connect(
                 &roster,
                 position % roster.addresses.len(),
-                CONNECT_STAGGER * turn,
+                CONNECT_STAGGER * rank,
             ));
         }
         let mut failure = CallError::Connect("no address is known".to_owned());
@@ -210,7 +212,7 @@ impl Link {
                     (state.sender, state.first) = (Some(sender.clone()), position + 1);
                     return Ok(sender);
                 }
-                // A problem with keys says more than a node that is down.
+                // Prefer an error about keys, which is more informative than an unreachable node.
                 Err(error) if matches!(failure, CallError::Connect(_)) => failure = error,
                 Err(_) => {}
             }
@@ -228,7 +230,7 @@ impl Link {
         let address = &roster.addresses[position];
         let stream = connect_region(address, &self.key, &roster.keys).await;
         let stream = stream.map_err(|error| CallError::of_connection(address, &error))?;
-        // These tasks end with the last sender and the last answer.
+        // These tasks end when the last sender and the last response are dropped.
         let tasks = Tasks::new();
         let (sender, connection) = Builder::new(TaskExecutor(tasks.clone()))
             .timer(TokioTimer::new())

@@ -1,7 +1,7 @@
 //! Merges one page of each region into one page.
 //!
-//! A region sends the position of each item with its page. The merged page continues each region after its last item
-//! that was used, so no state is kept between pages, and a region that was away loses no item.
+//! A region sends the position of each item with its page. The next page continues each region after its last merged
+//! item. No state is kept between pages, and no item is skipped if a region is temporarily unreachable.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use super::CallError;
 use super::cursor::{Cursor, is_position};
 
-/// The place of an item: a text that sorts in the order of the list, and the token that continues after the item.
+/// The position of an item: its sort key, and the token that continues the list after it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Position(pub(crate) String, pub(crate) String);
 
@@ -75,7 +75,7 @@ pub(crate) fn with_region(object: &str, region: &str) -> String {
     with_field(object, "region", &format!("\"{region}\""))
 }
 
-/// Appends a field to the text of a JSON object. As the last one, it overrides a field of the same name.
+/// Appends a field to the text of a JSON object. It comes last, so it overrides a field of the same name.
 pub(crate) fn with_field(object: &str, name: &str, json: &str) -> String {
     let open = object.strip_suffix('}').unwrap_or(object).trim_end();
     let comma = if open == "{" { "" } else { "," };
@@ -105,8 +105,12 @@ mod tests {
     }
 
     /// Reads all pages. Region 0 does not answer for the page with the number `outage`.
-    fn walk(regions: &[BTreeSet<u8>], limit: usize, outage: Option<usize>) -> Vec<(u64, String)> {
-        let (mut cursor, mut all) = (Cursor::default(), Vec::new());
+    fn read_all(
+        regions: &[BTreeSet<u8>],
+        limit: usize,
+        outage: Option<usize>,
+    ) -> Vec<(u64, String)> {
+        let (mut cursor, mut merged) = (Cursor::default(), Vec::new());
         for number in 0.. {
             let is_away = outage == Some(number);
             let answering = regions.iter().enumerate().skip(is_away.into());
@@ -129,7 +133,7 @@ mod tests {
                 .collect();
             let (items, has_more) = merge(&pages, limit, &mut cursor);
             for item in serde_json::from_str::<Vec<Value>>(&items).unwrap() {
-                all.push((
+                merged.push((
                     item["key"].as_u64().unwrap(),
                     item["region"].as_str().unwrap().to_owned(),
                 ));
@@ -140,7 +144,7 @@ mod tests {
             }
             cursor = Cursor::parse(&cursor.to_string()).unwrap_or_default();
         }
-        all
+        merged
     }
 
     proptest! {
@@ -153,8 +157,8 @@ mod tests {
                 expected.extend(keys.iter().map(|key| (u64::from(*key), at.to_string())));
             }
             expected.sort();
-            prop_assert_eq!(&walk(&regions, limit, None), &expected);
-            let mut interrupted = walk(&regions, limit, Some(outage));
+            prop_assert_eq!(&read_all(&regions, limit, None), &expected);
+            let mut interrupted = read_all(&regions, limit, Some(outage));
             interrupted.sort();
             prop_assert_eq!(interrupted, expected);
         }

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The maximum number of values of a key, and of problems, as in the answers of one cluster.
+/// The maximum number of listed problems, and of listed values per key. A single cluster's answers have the same limit.
 const LISTED_MAX: usize = 50;
-/// The sum of the values that are not listed.
+/// The name under which the unlisted values are counted together.
 const OTHERS: &str = "others";
 
 type Numbers = BTreeMap<String, u64>;
@@ -61,7 +61,10 @@ pub(crate) struct SummaryTotals {
 }
 
 impl SummaryTotals {
-    /// Adds up summaries. `cluster` is that of the first one. Several have no trend, because their times differ.
+    /// Adds up summaries.
+    ///
+    /// `cluster` is taken from the first summary. The trend is omitted if there are several summaries, because their
+    /// sample times differ.
     pub(crate) fn sum(parts: impl Iterator<Item = (impl AsRef<str>, Self)>) -> Self {
         let mut sum = Self::default();
         for (at, (region, part)) in parts.enumerate() {

@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::CallError;
 
-/// `POST` accepts an invitation, with the key of its token.
+/// `POST` accepts an invitation. The caller authenticates with the key derived from the invitation's token.
 pub(crate) const ACCEPT_PATH: &str = "/region/v1/accept";
 /// `POST` exchanges rosters, and `DELETE` gives up the invitation.
 pub(crate) const CONTACT_PATH: &str = "/region/v1/contact";

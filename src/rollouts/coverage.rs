@@ -31,7 +31,7 @@ impl Coverage {
         self.covered += 1;
     }
 
-    /// Adds any other member. `hash` identifies the version that is rolled out.
+    /// Adds a member that no opened stage covers. `hash` identifies the version that is rolled out.
     pub(crate) fn add_uncovered(
         &mut self,
         stages: &[Stage],
@@ -50,7 +50,7 @@ impl Coverage {
         });
     }
 
-    /// Opens the stage with this index. Returns its threshold, 0 if it needs none, and the agents that it adds.
+    /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
     pub(crate) fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
         let added: Vec<_> = self

@@ -62,7 +62,7 @@ pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<
     Some(settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms))
 }
 
-/// The pause after a complete batch, and the shortest soak time. It catches agents that break right after they have
+/// The pause after a complete batch, and the shortest soak time. It detects agents that fail right after they have
 /// applied the version.
 pub(crate) const PAUSE_MS: u64 = 2_000;
 

@@ -7,7 +7,8 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
-/// The days that are searched, from yesterday. A weekly window may once fall into an hour that the clocks skip.
+/// The number of days to search, starting yesterday. It spans two weeks, because daylight saving time can skip one
+/// occurrence of a weekly window.
 const SEARCHED_DAYS: usize = 17;
 
 /// Whether a plan allows offers. Times are wall times.
@@ -39,7 +40,7 @@ impl Schedule {
         }
     }
 
-    /// The time until which offers are held back.
+    /// Returns the time until which offers are held back.
     pub(crate) fn held_until_ms(self) -> Option<u64> {
         match self {
             Self::Open { .. } => None,
@@ -47,7 +48,7 @@ impl Schedule {
         }
     }
 
-    /// The time of the next change.
+    /// Returns the time at which the schedule next opens or closes.
     pub(crate) fn changes_ms(self) -> Option<u64> {
         match self {
             Self::Open { until_ms } => until_ms,

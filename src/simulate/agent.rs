@@ -101,7 +101,7 @@ impl SimulatedAgent {
         let mut attributes = vec![text("host.name", &host), text("os.type", "linux")];
         let number = format!("{:02}", self.number + 1);
         for (key, value) in &plan.labels {
-            attributes.retain(|known| known.key != *key);
+            attributes.retain(|attribute| attribute.key != *key);
             attributes.push(text(key, &value.replace("{#}", &number)));
         }
         let description = wire::AgentDescription {
@@ -345,7 +345,7 @@ mod tests {
         assert_eq!(first_report.sequence_num, 0);
         let config = first_report
             .effective_config
-            .expect("one")
+            .expect("an effective configuration")
             .config_map
             .expect("a map");
         assert_eq!(config.config_map[""].body.len(), 300);

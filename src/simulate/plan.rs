@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use url::Url;
 
-/// Sockets that share one source address: the system has some 28 000 ports for each.
+/// Number of sockets that share one source address. The system has about 28 000 ports per address.
 const SOCKETS_PER_SOURCE: usize = 8_000;
 
 /// How agents behave once they are connected.
@@ -102,7 +102,7 @@ impl SimulationPlan {
         Ok(())
     }
 
-    /// How many sockets there are.
+    /// Returns the number of sockets.
     pub fn sockets(&self) -> usize {
         self.agents.div_ceil(self.per_socket.max(1))
     }
@@ -113,7 +113,9 @@ impl SimulationPlan {
         first..(first + self.per_socket).min(self.agents)
     }
 
-    /// The source address of a socket, when the server is on this machine: one address has too few ports.
+    /// Returns the source address for a socket if the server is on this machine.
+    ///
+    /// A single address has too few ports for a large fleet.
     pub fn source(&self, socket: usize) -> Option<Ipv4Addr> {
         let host: Ipv4Addr = self.urls.first()?.host_str()?.parse().ok()?;
         let number = u32::try_from(socket / SOCKETS_PER_SOURCE).ok()?;

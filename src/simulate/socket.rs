@@ -40,7 +40,7 @@ const READ_BUFFER_BYTES: usize = 4096;
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The maximum number of outstanding messages timed, which bounds memory if the server is silent.
+/// The maximum number of unanswered messages whose send time is kept. This bounds memory if the server is silent.
 const WAITING_MAX: usize = 1024;
 
 /// The maximum number of messages read before their responses are sent.
@@ -75,9 +75,9 @@ impl ServerEndpoint {
 
 /// The reason why a connection attempt failed.
 enum ConnectFailure {
-    /// Refused with a time to wait.
+    /// The server refused the connection. The agent retries after this delay.
     Refused(Duration),
-    /// Anything else.
+    /// Any other error.
     Failed,
 }
 

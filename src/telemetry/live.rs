@@ -4,7 +4,7 @@ use metrics::{Gauge, counter, describe_counter, describe_gauge, gauge};
 
 use super::names;
 
-/// Why a subscriber has to read its lists again.
+/// The reason why a subscriber must fetch the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResyncReason {
     /// This node cannot continue from the event id of the client.
@@ -16,7 +16,7 @@ pub enum ResyncReason {
 }
 
 impl ResyncReason {
-    /// The name in events and metrics.
+    /// Returns the name used in events and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Expired => "expired",
@@ -48,7 +48,7 @@ pub fn resynced(reason: ResyncReason) {
     counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).increment(1);
 }
 
-/// The number of open streams.
+/// Returns the gauge of open event streams.
 pub fn subscribers() -> Gauge {
     gauge!(names::LIVE_SUBSCRIBERS)
 }

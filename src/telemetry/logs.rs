@@ -71,7 +71,7 @@ impl Logs {
     /// Starts logging to standard error for the whole process.
     ///
     /// # Errors
-    /// When the level does not parse, logging runs already, or no thread can be started.
+    /// Fails if the level is invalid, logging has already started, or the writer thread cannot be spawned.
     pub fn start(log: &LogSection, stderr: StderrInfo) -> Result<Self, LogsError> {
         let (subscriber, logs) = build(log, stderr, io::stderr())?;
         subscriber.try_init()?;
@@ -87,14 +87,14 @@ impl Logs {
         Ok(())
     }
 
-    /// Lines lost since the start because standard error was stuck.
+    /// Returns the number of lines dropped since startup because standard error was blocked.
     pub fn lines_lost(&self) -> u64 {
         self.queue.counts.lost.load(Ordering::Acquire)
     }
 
     /// Waits up to `wait_max` for all queued lines to be written. Returns whether they were.
     pub fn flush(&self, wait_max: Duration) -> bool {
-        let queued = self.queue.counts.taken.load(Ordering::Acquire);
+        let queued = self.queue.counts.queued.load(Ordering::Acquire);
         let mut written = self.queue.counts.written.lock();
         let is_behind = |written: &mut u64| *written < queued;
         !self
@@ -172,7 +172,7 @@ fn build(
 #[derive(Debug, Default)]
 struct LogCounters {
     /// Lines queued.
-    taken: AtomicU64,
+    queued: AtomicU64,
     /// Lines dropped because the queue was full.
     lost: AtomicU64,
     /// Lines that were handed to standard error.
@@ -207,7 +207,7 @@ impl LogQueue {
 
     fn push(&self, line: Vec<u8>) {
         let count = match self.lines.try_send(line) {
-            Ok(()) => &self.counts.taken,
+            Ok(()) => &self.counts.queued,
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => &self.counts.lost,
         };
         count.fetch_add(1, Ordering::Release);
@@ -301,7 +301,7 @@ mod tests {
     struct GatedWriter {
         open: Receiver<()>,
         is_open: bool,
-        taken: Arc<Mutex<Vec<u8>>>,
+        output: Arc<Mutex<Vec<u8>>>,
     }
 
     impl Write for GatedWriter {
@@ -309,7 +309,7 @@ mod tests {
             if !self.is_open {
                 self.is_open = self.open.recv().is_ok();
             }
-            self.taken.lock().extend_from_slice(bytes);
+            self.output.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -324,7 +324,7 @@ mod tests {
         let out = GatedWriter {
             open,
             is_open: false,
-            taken: Arc::clone(&written),
+            output: Arc::clone(&written),
         };
         let log = LogSection {
             format: Some(format),

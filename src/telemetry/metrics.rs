@@ -94,7 +94,7 @@ impl Metrics {
         self.handle.run_upkeep();
     }
 
-    /// The text of `/metrics`.
+    /// Renders the response body of `/metrics`.
     pub fn render(&self) -> String {
         self.process.collect();
         self.handle.render()

@@ -1,6 +1,6 @@
 //! Rate-limited warnings about refused agents.
 //!
-//! Agents retry indefinitely, so each address is logged at most once per hour and reason. A fleet
+//! Agents retry indefinitely, so each pair of address and reason is logged at most once per hour. A fleet
 //! with a wrong token cannot flood the log.
 
 use std::collections::BTreeMap;

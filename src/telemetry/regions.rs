@@ -19,7 +19,7 @@ pub(super) fn register() {
     );
 }
 
-/// Records whether a region is reachable; `None` if it was removed, because a series cannot be deleted.
+/// Records whether a region is reachable. `None` marks a removed region with NaN, because a series cannot be deleted.
 pub(crate) fn set_reachable(region: &Arc<str>, is_reachable: Option<bool>) {
     gauge!(names::REGION_REACHABLE, "region" => Arc::clone(region))
         .set(is_reachable.map_or(f64::NAN, f64::from));

@@ -18,12 +18,12 @@ pub(crate) fn running(record: &AgentRecord) -> Option<ConfigHash> {
     hash.filter(|hash| config.failed_hash != Some(*hash))
 }
 
-/// Whether the agent runs this hash.
+/// Returns whether the agent runs the configuration with this hash.
 pub(crate) fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
     running(record) == Some(hash)
 }
 
-/// Whether the agent accepts remote configuration.
+/// Returns whether the agent accepts remote configuration.
 pub(crate) fn accepts(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
 }

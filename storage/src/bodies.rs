@@ -238,10 +238,10 @@ mod tests {
         let swept = bodies
             .sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false)
             .expect("readable");
-        assert_eq!((swept.kept, swept.removed), (4, 0), "all are young");
-        let far = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(10_000_000_000);
+        assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
+        let far_future = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(10_000_000_000);
         let swept = bodies
-            .sweep(250, far, |hash| hash != hashes[0])
+            .sweep(250, far_future, |hash| hash != hashes[0])
             .expect("readable");
         assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, 200, 2));
         assert_eq!(bodies.get(hashes[0]).expect("read"), None);

@@ -168,9 +168,9 @@ mod tests {
     #[test]
     fn encoded_values_are_decoded() {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
-        let bytes = encode(EnvelopeKind::Row, &value).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &value).expect("encodes");
         assert_eq!(
-            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("ours"),
+            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("decodes"),
             value
         );
         assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn any_changed_byte_is_detected() {
-        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("encodes");
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
@@ -194,10 +194,10 @@ mod tests {
 
     #[test]
     fn malicious_lengths_are_errors_and_allocate_nothing() {
-        let hostile = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("small");
+        let hostile = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("encodes");
         assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &hostile).is_err());
         assert!(decode::<String>(EnvelopeKind::Row, &hostile).is_err());
-        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("small");
+        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("encodes");
         assert!(decode::<u8>(EnvelopeKind::Row, &left_over).is_err());
     }
 
@@ -205,7 +205,7 @@ mod tests {
     fn messages_may_be_larger_than_stored_values() {
         let large = vec!["x".repeat(BODY_BYTES_MAX); 8];
         let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB");
-        let again: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("ours");
+        let again: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decodes");
         assert!(again == large);
         assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
         assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());

@@ -46,7 +46,7 @@ impl Disk {
         }
     }
 
-    /// Closes the directory to programs that lack a feature level. Call this before writing rows of that level.
+    /// Marks the directory as requiring a feature level. Call this before writing rows of that level.
     pub(crate) fn raise_format(&self, level: u16) -> io::Result<()> {
         if level > self.level.load(Ordering::Relaxed) {
             format::raise(&self.path, level)?;
@@ -116,7 +116,7 @@ mod tests {
         assert!(Disk::new(dir.path(), Some(1)).has_spare_space());
         let free = Disk::new(dir.path(), None)
             .state()
-            .expect("answers")
+            .expect("statvfs succeeds")
             .free_bytes;
         let half = Disk::new(dir.path(), Some(free / 2));
         assert!(half.refusal().is_none() && !half.has_spare_space());

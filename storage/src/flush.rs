@@ -21,7 +21,7 @@ pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> 
 pub struct Flusher {
     jobs: SyncSender<FlushCallback>,
     /// Set if there is no flush thread. [`Flusher::wait`] then runs the flush itself.
-    turns: Option<ManualFlusher>,
+    manual_flusher: Option<ManualFlusher>,
 }
 
 /// Runs the flushes of a store that has no flush thread. A simulation decides when each flush happens.
@@ -45,17 +45,17 @@ impl std::fmt::Debug for ManualFlusher {
 impl ManualFlusher {
     /// Flushes once, then notifies all waiting callers in order.
     pub fn take(&self) {
-        // a callback may request another flush, which belongs to the next turn
+        // a callback may request another flush, which runs in the next call
         let (waiting, state) = {
-            let mut turns = self.inner.lock();
-            let waiting: Vec<FlushCallback> = turns.jobs.try_iter().collect();
+            let mut inner = self.inner.lock();
+            let waiting: Vec<FlushCallback> = inner.jobs.try_iter().collect();
             if waiting.is_empty() {
                 return;
             }
-            if turns.state.is_ok() {
-                turns.state = turns.kv.flush().map_err(|error| error.to_string());
+            if inner.state.is_ok() {
+                inner.state = inner.kv.flush().map_err(|error| error.to_string());
             }
-            (waiting, turns.state.clone())
+            (waiting, inner.state.clone())
         };
         for done in waiting {
             done(state.clone().map_err(io::Error::other));
@@ -80,7 +80,10 @@ impl Flusher {
         std::thread::Builder::new()
             .name("flush".to_owned())
             .spawn(move || drive(&*kv, &receiver, &timer))?;
-        Ok(Self { jobs, turns: None })
+        Ok(Self {
+            jobs,
+            manual_flusher: None,
+        })
     }
 
     /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
@@ -95,7 +98,7 @@ impl Flusher {
         };
         let flusher = Self {
             jobs,
-            turns: Some(manual.clone()),
+            manual_flusher: Some(manual.clone()),
         };
         (flusher, manual)
     }
@@ -127,7 +130,7 @@ impl Flusher {
     pub fn wait(&self) -> io::Result<()> {
         let (notifier, receiver) = sync_channel(1);
         self.then(move |result| drop(notifier.send(result)))?;
-        if let Some(flusher) = &self.turns {
+        if let Some(flusher) = &self.manual_flusher {
             flusher.take();
         }
         receiver.recv().map_err(io::Error::other)?

@@ -1,4 +1,4 @@
-//! The `format` file, which keeps programs out of a data directory that they cannot read.
+//! The `format` file, which prevents a program from opening a data directory that it cannot read.
 //!
 //! The format is 1 up to feature level 4, and equals the level from then on. A remark after the number names the
 //! version that is needed. Older programs cannot know that version, but they print the remark.

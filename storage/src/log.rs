@@ -34,8 +34,8 @@ const COMMITTED: &[u8] = b"m:committed";
 /// Bytes of entries that one read for replication returns at most.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Changes in one batch of a purge. It is more than the parts of the largest entry, and small enough for rows and
-/// appends to be written in between.
+/// Number of changes in one batch of a purge. The largest entry fits into a batch, and rows and appends can still be
+/// written between batches.
 const PURGE_OPS: usize = 512;
 
 /// An entry of the log.
@@ -84,8 +84,9 @@ impl Log {
         Self { kv, flusher }
     }
 
-    /// Makes an empty log continue after state that was applied in another cluster, under the vote of this node. The
-    /// log is not flushed here: the flush of the rows that are written next covers it.
+    /// Initializes an empty log to continue after `state`, which another cluster applied, and stores a vote for `node`.
+    ///
+    /// This function does not flush. The rows are written next, and their flush covers the log as well.
     ///
     /// # Errors
     /// Fails if the store cannot be written.
@@ -183,7 +184,7 @@ impl Log {
 
     /// Removes the entries from `from` on, starting with the last one. Each entry is removed atomically, so a crash
     /// leaves a log without gaps and without partial entries.
-    fn remove_back(&self, from: u64) -> io::Result<()> {
+    fn remove_from(&self, from: u64) -> io::Result<()> {
         let from = entry_key(from);
         let mut to = vec![ENTRIES_END];
         let mut ops = Vec::new();
@@ -200,7 +201,7 @@ impl Log {
     }
 
     /// Removes the entries before `to`, starting with the first one. Each entry is removed atomically.
-    fn remove_front(&self, to: u64) -> io::Result<()> {
+    fn remove_before(&self, to: u64) -> io::Result<()> {
         let to = entry_key(to);
         loop {
             let page = self.kv.range(&[ENTRIES], &to, PURGE_OPS)?;
@@ -325,13 +326,13 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        self.remove_back(from)?;
+        self.remove_from(from)?;
         self.flusher.flushed().await
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
         self.write(EnvelopeKind::LogId, PURGED, &id)?;
-        self.remove_front(id.index + 1)
+        self.remove_before(id.index + 1)
     }
 }
 

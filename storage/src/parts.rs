@@ -245,10 +245,10 @@ mod tests {
         let kv = CrashKv::default();
         for bytes in [0, 1, PART_BYTES, PART_BYTES + 1, 262_144, 1_048_576, 5] {
             let value: Vec<u8> = (0..bytes)
-                .map(|n| u8::try_from(n % 251).expect("small"))
+                .map(|n| u8::try_from(n % 251).expect("fits the type"))
                 .collect();
             set(&kv, b"key", &value);
-            assert_eq!(get(&kv, b"key").expect("whole"), Some(value));
+            assert_eq!(get(&kv, b"key").expect("readable"), Some(value));
             let stored = kv.range(b"a", b"z", 1000).expect("read").len();
             assert_eq!(stored, count(bytes), "{bytes} bytes");
         }
@@ -269,7 +269,7 @@ mod tests {
             seen.push((key.to_vec(), value.len()));
             Ok(true)
         })
-        .expect("whole");
+        .expect("readable");
         assert_eq!(
             seen,
             [
@@ -284,7 +284,7 @@ mod tests {
     fn an_incomplete_value_is_an_error() {
         let kv = CrashKv::default();
         set(&kv, b"key", &[7; 9000]);
-        let second = part_key(b"key", 1).expect("small");
+        let second = part_key(b"key", 1).expect("valid key");
         kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])])
             .expect("written");
         assert!(get(&kv, b"key").is_err(), "a part of another value");

@@ -12,7 +12,7 @@ use crate::backup::{self, Header};
 use crate::log::LogEnd;
 use crate::store::Store;
 
-/// A store together with the result of its whole log.
+/// A store, and the fleet that results from applying its whole log.
 ///
 /// This includes entries that are not known to be committed, because the leader acknowledges a change before its
 /// followers learn of the commit.
@@ -22,7 +22,7 @@ pub struct ReplayedStore {
     pub fleet: Fleet,
     /// The end of the log.
     pub end: LogEnd,
-    /// The changes of the replayed entries to rows that are only on disk.
+    /// Changes that the replayed entries made to disk-only rows.
     puts: BTreeMap<RowKey, Option<Row>>,
     store: Store,
 }

@@ -183,7 +183,7 @@ fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
     )
 }
 
-/// Returns the bytes that a waiting row occupies if it is not kept in memory otherwise.
+/// Returns how much memory a disk-only row occupies while it waits to be written.
 fn disk_only_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row {
         bytes.len()

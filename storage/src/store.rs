@@ -20,7 +20,7 @@ use crate::rows::Rows;
 /// Marker file of a directory into which a backup is being restored.
 const RESTORING: &str = "restoring";
 
-/// Attempts to take the lock while other processes briefly hold it shared to find its owner.
+/// Maximum number of attempts to take the lock. Other processes may briefly hold a shared lock to find its owner.
 const LOCK_ATTEMPTS_MAX: u32 = 10_000;
 
 /// Options for opening a store.
@@ -263,7 +263,7 @@ pub fn is_in_use(path: &Path) -> Option<bool> {
     Some(is_locked(&file))
 }
 
-/// Returns whether another process holds the lock. This briefly takes a shared lock, which [`take`] allows for.
+/// Returns whether another process holds the lock. This briefly takes a shared lock, which [`try_lock`] allows for.
 fn is_locked(file: &File) -> bool {
     let locked = flock(file, FlockOperation::NonBlockingLockShared);
     locked == Err(Errno::WOULDBLOCK)
@@ -271,7 +271,7 @@ fn is_locked(file: &File) -> bool {
 
 /// Takes the lock. Returns false if another process owns it, but retries while other processes only hold it shared
 /// for a moment.
-fn take(file: &File) -> io::Result<bool> {
+fn try_lock(file: &File) -> io::Result<bool> {
     for _ in 0..LOCK_ATTEMPTS_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(true),
@@ -352,7 +352,7 @@ fn lock(path: &Path) -> Result<File, OpenError> {
             .truncate(false)
             .mode(0o600)
             .open(path.join("lock"))?;
-        let is_taken = take(&file)?;
+        let is_taken = try_lock(&file)?;
         Ok((file, is_taken))
     };
     let claim = |mut file: File| -> io::Result<File> {
@@ -400,7 +400,9 @@ mod tests {
         assert_eq!(is_in_use(dir.path()), None);
         let first = lock(dir.path()).expect("free");
         assert_eq!(is_in_use(dir.path()), Some(true));
-        assert!(!take(&File::open(dir.path().join("lock")).expect("opens")).expect("asked"));
+        assert!(
+            !try_lock(&File::open(dir.path().join("lock")).expect("opens")).expect("no I/O error")
+        );
         drop(first);
         assert_eq!(is_in_use(dir.path()), Some(false));
         let keeps_checking = std::sync::atomic::AtomicBool::new(true);
@@ -440,7 +442,7 @@ mod tests {
         let refused = Store::open(dir.path(), &full).expect_err("no room");
         assert!(matches!(refused, OpenError::NoRoom(_)), "{refused}");
         std::fs::write(dir.path().join(FORMAT_NEW), "amp").expect("written");
-        std::fs::create_dir(dir.path().join("lost+found")).expect("made");
+        std::fs::create_dir(dir.path().join("lost+found")).expect("created");
         for _ in 0..3 {
             open_when_closed(dir.path());
         }

@@ -57,7 +57,7 @@ async fn start(kv: &CrashKv) -> Consensus {
     started.expect("starts")
 }
 
-async fn change(consensus: &Consensus, priority: i32) {
+async fn change_priority(consensus: &Consensus, priority: i32) {
     let put = Proposal::PutGroup(PutGroup {
         name: "edge".into(),
         revision: None,
@@ -110,7 +110,7 @@ fn a_snapshot_contains_the_audit_records() {
         let kv = CrashKv::default();
         let consensus = start(&kv).await;
         for priority in 0..20 {
-            change(&consensus, priority).await;
+            change_priority(&consensus, priority).await;
         }
         consensus.shutdown().await;
         drop(consensus);
@@ -133,31 +133,31 @@ fn a_replay_writes_the_same_records() {
         let kv = CrashKv::default();
         let consensus = start(&kv).await;
         for priority in 0..5 {
-            change(&consensus, priority).await;
+            change_priority(&consensus, priority).await;
         }
         let records = async |consensus: &Consensus| {
             let read = consensus.read_audit(1..=5).await;
             let read = read
                 .into_iter()
-                .map(|read| read.expect("readable").expect("there"));
+                .map(|read| read.expect("readable").expect("the value exists"));
             read.collect::<Vec<_>>()
         };
         let before = records(&consensus).await;
         consensus.shutdown().await;
         drop(consensus);
-        let lost = kv.range(b"r", b"s", 10_000).expect("read");
-        let mut gone: Vec<_> = lost.into_iter().map(|(key, _)| key).collect();
-        gone.push(b"m:applied\0\0".to_vec());
-        let gone = gone.into_iter().map(ampora_storage::kv::Op::Remove);
-        kv.batch(gone.collect()).expect("written");
+        let row_pairs = kv.range(b"r", b"s", 10_000).expect("read");
+        let mut removals: Vec<_> = row_pairs.into_iter().map(|(key, _)| key).collect();
+        removals.push(b"m:applied\0\0".to_vec());
+        let removals = removals.into_iter().map(ampora_storage::kv::Op::Remove);
+        kv.batch(removals.collect()).expect("written");
         let (empty, _flusher) = rows(&kv);
         assert!(empty.load().expect("readable").rows.is_empty());
-        let again = start(&kv).await;
-        change(&again, 5).await;
-        assert_eq!(records(&again).await, before);
-        assert_eq!(again.view().fleet.audit().last, 6);
-        again.shutdown().await;
-        drop(again);
+        let restarted = start(&kv).await;
+        change_priority(&restarted, 5).await;
+        assert_eq!(records(&restarted).await, before);
+        assert_eq!(restarted.view().fleet.audit().last, 6);
+        restarted.shutdown().await;
+        drop(restarted);
         assert_eq!(verify_chain(&rows(&kv).0), 6);
     });
 }

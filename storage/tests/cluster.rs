@@ -19,7 +19,7 @@ use ampora_storage::kv::CrashKv;
 
 use cluster::network::{Cluster, DEADLINE, Member, eventually};
 
-fn group(name: &str) -> Proposal {
+fn create_group(name: &str) -> Proposal {
     Proposal::PutGroup(PutGroup {
         name: name.into(),
         revision: Some(0),
@@ -30,7 +30,7 @@ fn group(name: &str) -> Proposal {
     })
 }
 
-fn change(priority: i32) -> Proposal {
+fn set_priority(priority: i32) -> Proposal {
     Proposal::PutGroup(PutGroup {
         name: "a".into(),
         revision: None,
@@ -41,7 +41,7 @@ fn change(priority: i32) -> Proposal {
     })
 }
 
-fn node(id: u64) -> Proposal {
+fn register_node(id: u64) -> Proposal {
     Proposal::RegisterNode(RegisterNode {
         node: NodeId(id),
         name: format!("n{id}").into(),
@@ -51,8 +51,8 @@ fn node(id: u64) -> Proposal {
     })
 }
 
-async fn put(member: &Member, name: &str) {
-    let committed = member.propose(group(name)).await.expect("committed");
+async fn put_group(member: &Member, name: &str) {
+    let committed = member.propose(create_group(name)).await.expect("committed");
     assert!(
         matches!(committed.outcome, Outcome::Group { .. }),
         "{committed:?}"
@@ -62,7 +62,7 @@ async fn put(member: &Member, name: &str) {
 }
 
 /// Starts a founder and two nodes that joined it. All three are voters.
-async fn three() -> (Arc<Cluster>, [Member; 3]) {
+async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
     one.propose(Proposal::Initialize { lineage: 7 })
@@ -73,7 +73,7 @@ async fn three() -> (Arc<Cluster>, [Member; 3]) {
     };
     one.propose(level).await.expect("raised");
     for name in ["a", "b"] {
-        put(&one, name).await;
+        put_group(&one, name).await;
     }
     let two = cluster.start(NodeId(2), BootstrapMode::Join).await;
     let three = cluster.start(NodeId(3), BootstrapMode::Join).await;
@@ -88,11 +88,11 @@ async fn three() -> (Arc<Cluster>, [Member; 3]) {
         })
         .await;
     }
-    let all = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
+    let voter_ids = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
     one.consensus()
-        .step(MemberStep::Vote(all))
+        .step(MemberStep::Vote(voter_ids))
         .await
-        .expect("they vote");
+        .expect("voters are set");
     for member in [&one, &two, &three] {
         eventually("the node knows the voters", || {
             member.consensus().status().voters.len() == 3
@@ -110,19 +110,19 @@ async fn leader_of(member: &Member) -> NodeId {
         found.is_some()
     })
     .await;
-    found.expect("found")
+    found.expect("a leader was found")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_node_accepts_writes_and_can_read_them() {
-    let (cluster, members) = three().await;
+    let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     for member in members.iter().filter(|member| member.id != leader) {
         // this node learns about commits later than the others
-        cluster.slow(member.id);
+        cluster.slow_down(member.id);
     }
-    for (place, member) in members.iter().enumerate() {
-        put(member, &format!("g{place}")).await;
+    for (index, member) in members.iter().enumerate() {
+        put_group(member, &format!("g{index}")).await;
         let others = members.iter().filter(|other| other.id != member.id);
         for other in others {
             other
@@ -135,50 +135,53 @@ async fn any_node_accepts_writes_and_can_read_them() {
                     .consensus()
                     .view()
                     .fleet
-                    .group(&format!("g{place}"))
+                    .group(&format!("g{index}"))
                     .is_some()
             );
         }
         eventually("a quorum", || member.consensus().status().quorum).await;
     }
-    let again = members[2].propose(group("g0")).await.expect("committed");
+    let duplicate = members[2]
+        .propose(create_group("g0"))
+        .await
+        .expect("committed");
     assert!(
         matches!(
-            again.outcome,
+            duplicate.outcome,
             Outcome::Rejected(Rejection::RevisionMismatch { .. })
         ),
-        "{again:?}"
+        "{duplicate:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_continue_without_their_leader() {
-    let (cluster, members) = three().await;
+    let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     cluster.cut(leader);
     let rest: Vec<_> = members
         .iter()
         .filter(|member| member.id != leader)
         .collect();
-    for (place, member) in rest.iter().enumerate() {
-        put(member, &format!("after-{place}")).await;
+    for (index, member) in rest.iter().enumerate() {
+        put_group(member, &format!("after-{index}")).await;
         assert_ne!(member.consensus().status().leader, Some(leader));
     }
     // the isolated node can neither write nor serve reads
-    let alone = &members
+    let isolated = &members
         .iter()
         .find(|member| member.id == leader)
-        .expect("there");
-    let refused = alone.propose(group("alone")).await;
+        .expect("the node is a member");
+    let refused = isolated.propose(create_group("alone")).await;
     assert!(refused.is_err(), "{refused:?}");
-    assert!(alone.consensus().read_barrier().await.is_err());
+    assert!(isolated.consensus().read_barrier().await.is_err());
     eventually("the isolated node knows that it has no quorum", || {
-        !alone.consensus().status().quorum
+        !isolated.consensus().status().quorum
     })
     .await;
     cluster.heal(leader);
     eventually("the node catches up", || {
-        alone.consensus().view().fleet.group("after-1").is_some()
+        isolated.consensus().view().fleet.group("after-1").is_some()
     })
     .await;
     let fleets = members.iter().map(|member| {
@@ -187,33 +190,33 @@ async fn the_others_continue_without_their_leader() {
     });
     // its proposal may have been replicated before the cut: then all nodes have it, otherwise none
     assert_eq!(fleets.collect::<BTreeSet<_>>().len(), 1);
-    put(alone, "again").await;
+    put_group(isolated, "again").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_can_be_transferred_and_members_can_leave() {
-    let (_cluster, members) = three().await;
+    let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let asked = members
+    let follower = members
         .iter()
         .find(|member| member.id != leader)
-        .expect("there");
-    asked
+        .expect("the node is a member");
+    follower
         .consensus()
         .step(MemberStep::Lead(None))
         .await
         .expect("handed over");
-    eventually("another leads", || {
-        asked
+    eventually("another node leads", || {
+        follower
             .consensus()
             .status()
             .leader
-            .is_some_and(|now| now != leader)
+            .is_some_and(|new_leader| new_leader != leader)
     })
     .await;
-    put(asked, "a-new-leader").await;
-    let now = leader_of(asked).await;
-    let unknown = asked
+    put_group(follower, "a-new-leader").await;
+    let new_leader = leader_of(follower).await;
+    let unknown = follower
         .consensus()
         .step(MemberStep::Lead(Some(NodeId(9))))
         .await;
@@ -222,63 +225,69 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
         "{unknown:?}"
     );
     // remove the leader itself: the others elect a new one
-    asked
+    follower
         .consensus()
         .step(MemberStep::Remove(leader))
         .await
         .expect("removed");
     eventually("the old leader is no longer a member", || {
-        let status = asked.consensus().status();
+        let status = follower.consensus().status();
         !status.voters.contains(&leader) && !status.learners.contains(&leader)
     })
     .await;
-    assert_ne!(now, leader);
-    put(asked, "two-are-left").await;
+    assert_ne!(new_leader, leader);
+    put_group(follower, "two-are-left").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_far_behind_receives_a_snapshot() {
-    let (cluster, members) = three().await;
+    let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let behind = members
+    let lagging = members
         .iter()
         .find(|member| member.id != leader)
-        .expect("there");
+        .expect("the node is a member");
     let writer = members
         .iter()
         .find(|member| member.id == leader)
-        .expect("there");
-    cluster.cut(behind.id);
+        .expect("the node is a member");
+    cluster.cut(lagging.id);
     for priority in 0..1_500 {
-        let changed = writer.propose(change(priority)).await.expect("committed");
+        let changed = writer
+            .propose(set_priority(priority))
+            .await
+            .expect("committed");
         assert!(
             matches!(changed.outcome, Outcome::Group { .. }),
             "{changed:?}"
         );
     }
-    put(writer, "last").await;
-    let at = behind.consensus().status().last_log_index;
+    put_group(writer, "last").await;
+    let last_index = lagging.consensus().status().last_log_index;
     eventually("the log was purged", || {
-        writer.consensus().status().purged_index > at
+        writer.consensus().status().purged_index > last_index
     })
     .await;
-    cluster.heal(behind.id);
+    cluster.heal(lagging.id);
     eventually("the node has everything", || {
-        behind.consensus().view().fleet.group("last").is_some()
+        lagging.consensus().view().fleet.group("last").is_some()
     })
     .await;
     assert!(
-        behind.replaced() > 0,
+        lagging.replaced() > 0,
         "the node received single entries instead of a snapshot"
     );
-    put(behind, "after").await;
+    put_group(lagging, "after").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_do_not_renew_their_liveness_expire() {
-    let (_cluster, members) = three().await;
+    let (_cluster, members) = start_cluster().await;
     for member in &members {
-        let registered = member.propose(node(member.id.0)).await.expect("committed");
+        let registered = member
+            .propose(register_node(member.id.0))
+            .await
+            .expect("committed");
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
     let live = |id: u64| {
@@ -306,104 +315,107 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
 
 /// Transfers leadership until `member` reports the expected leader.
 async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
-    let handed = async {
+    let transfer = async {
         while member.status().leader != to {
             // the request fails during an election
             drop(member.step(MemberStep::Lead(to)).await);
             tokio::task::yield_now().await;
         }
     };
-    let handed = tokio::time::timeout(DEADLINE, handed).await;
-    assert!(handed.is_ok(), "not in time: {to:?} leads");
+    let transfer = tokio::time::timeout(DEADLINE, transfer).await;
+    assert!(transfer.is_ok(), "{to:?} did not become the leader in time");
 }
 
 /// Transfers leadership to `id` and returns the state on which its decisions are based.
-async fn leads(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
+async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
     transfer_leadership(member, id).await;
     let mut leader_status = None;
-    eventually("it leads", || {
+    eventually("the member leads", || {
         leader_status = member.observe().1;
         leader_status.is_some()
     })
     .await;
-    leader_status.expect("found")
+    leader_status.expect("a leader was found")
 }
 
-/// Takes a step, again if an election interferes. Returns the state on which the step was based.
-async fn taken(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
-    let taken = async {
+/// Takes a membership step, and retries if an election interferes. Returns the state on which the step was based.
+async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
+    let result = async {
         loop {
-            let leader_status = leads(member, id).await;
-            let taken = member.step_if(step.clone(), leader_status.clone()).await;
-            if taken.is_ok() {
+            let leader_status = make_leader(member, id).await;
+            let result = member.step_if(step.clone(), leader_status.clone()).await;
+            if result.is_ok() {
                 return leader_status;
             }
         }
     };
-    let taken = tokio::time::timeout(DEADLINE, taken).await;
-    taken.expect("the step is taken in time")
+    let result = tokio::time::timeout(DEADLINE, result).await;
+    result.expect("the step is taken in time")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
-    let (_cluster, members) = three().await;
+    let (_cluster, members) = start_cluster().await;
     let first = Some(leader_of(&members[0]).await);
-    let of = |id: Option<NodeId>| {
+    let consensus_of = |id: Option<NodeId>| {
         let member = members.iter().find(|member| Some(member.id) == id);
-        member.expect("there").consensus()
+        member.expect("the node is a member").consensus()
     };
-    let leader = of(first);
+    let leader = consensus_of(first);
     let mut others = members.iter().filter(|member| Some(member.id) != first);
-    let (next, listens) = (others.next().expect("there"), others.next().expect("there"));
+    let (next, demoted) = (
+        others.next().expect("the node is a member"),
+        others.next().expect("the node is a member"),
+    );
     assert!(
         next.consensus().observe().1.is_none(),
         "a former leader decides nothing"
     );
-    let all = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
-    let two = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
-    let leader_status = taken(leader, first, two).await;
+    let all_vote = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
+    let two_vote = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
+    let leader_status = take_step(leader, first, two_vote).await;
     // the decision was made while there were three voters
-    let stale = leader.step_if(all(), leader_status).await;
+    let stale = leader.step_if(all_vote(), leader_status).await;
     assert!(
         matches!(stale, Err(ProposeError::Unavailable(_))),
         "{stale:?}"
     );
 
-    let leader_status = leads(leader, first).await;
+    let leader_status = make_leader(leader, first).await;
     for to in [Some(next.id), first] {
         transfer_leadership(leader, to).await;
         // the membership is current but the leadership has ended, even if the node leads again
-        let stale = leader.step_if(all(), leader_status.clone()).await;
+        let stale = leader.step_if(all_vote(), leader_status.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
     leader.read_barrier().await.expect("a leader answers");
-    assert!(!leader.status().voters.contains(&listens.id));
-    taken(leader, first, all()).await;
-    eventually("it votes", || {
-        listens.consensus().status().voters.contains(&listens.id)
+    assert!(!leader.status().voters.contains(&demoted.id));
+    take_step(leader, first, all_vote()).await;
+    eventually("the learner votes", || {
+        demoted.consensus().status().voters.contains(&demoted.id)
     })
     .await;
 }
 
-/// This clock determines how much time the leader adds after a period without a leader.
+/// The leader's wall clock determines how much deadline time is added after a period without a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
     const FORTY_DAYS_MS: u64 = 40 * 86_400_000;
-    let (_cluster, members) = three().await;
+    let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let led = members.iter().find(|member| member.id == leader);
-    let led = led.expect("a member leads");
-    let note = led.consensus().clock_note(false, 0);
-    led.propose(note).await.expect("committed");
-    led.set_ahead(FORTY_DAYS_MS);
-    let clocks = led.consensus().clocks().await;
+    let leading = members.iter().find(|member| member.id == leader);
+    let leading = leading.expect("a member leads");
+    let note = leading.consensus().clock_note(false, 0);
+    leading.propose(note).await.expect("committed");
+    leading.set_ahead(FORTY_DAYS_MS);
+    let clocks = leading.consensus().clocks().await;
     assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
     assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
-    let note = led
+    let note = leading
         .consensus()
         .clock_note(true, -FORTY_DAYS_MS.cast_signed());
-    led.propose(note).await.expect("committed");
-    let fleet = led.consensus().view().fleet.clone();
+    leading.propose(note).await.expect("committed");
+    let fleet = leading.consensus().view().fleet.clone();
     assert!(
         fleet.downtime().total_ms < FORTY_DAYS_MS / 40,
         "{:?}",
@@ -411,14 +423,14 @@ async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
     );
 }
 
-/// A founder that rebuilds has such a log while it has received only the first entries.
+/// While a rebuilding founder has received only the first entries, its log names it as the only voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
     let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));
     let founder = cluster
         .start_on(disk.clone(), NodeId(1), BootstrapMode::Create)
         .await;
-    put(&founder, "a").await;
+    put_group(&founder, "a").await;
     let term = founder.consensus().status().term;
     founder.consensus().shutdown().await;
     drop(founder);
@@ -434,9 +446,9 @@ async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat() {
-    let (cluster, members) = three().await;
+    let (cluster, members) = start_cluster().await;
     for member in &members {
-        cluster.slow(member.id);
+        cluster.slow_down(member.id);
     }
     let large = Proposal::StageBody(StageBody {
         hash: ConfigHash([1; 32]),

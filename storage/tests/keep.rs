@@ -31,9 +31,9 @@ impl Timings for IgnoreEffects {
 
 /// A clock that advances whenever it is read.
 #[derive(Default)]
-struct Steps(AtomicU64);
+struct SteppingClock(AtomicU64);
 
-impl Clock for Steps {
+impl Clock for SteppingClock {
     fn boot_ms(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
@@ -52,7 +52,7 @@ async fn start(kv: &CrashKv, log: LogLimits) -> Consensus {
         config,
         Log::new(kv, flusher),
         rows,
-        Arc::new(Steps::default()),
+        Arc::new(SteppingClock::default()),
         Arc::new(IgnoreEffects),
         Arc::new(IgnoreEffects),
     );
@@ -80,7 +80,7 @@ async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
         idempotency: None,
     };
     let committed = consensus.propose(origin, proposal).await;
-    committed.expect("it leads").outcome
+    committed.expect("the node leads").outcome
 }
 
 async fn fill(consensus: &Consensus, entries: usize) {
@@ -92,12 +92,12 @@ async fn fill(consensus: &Consensus, entries: usize) {
     }
 }
 
-fn digest(fleet: &Fleet) -> Vec<String> {
+fn describe_groups(fleet: &Fleet) -> Vec<String> {
     let groups = fleet.groups(None);
     groups.map(|group| format!("{group:?}")).collect()
 }
 
-async fn grows_and_restarts() {
+async fn check_growth_and_restart() {
     const ENTRIES: u64 = 1_000;
     let limits = LogLimits {
         entries: ENTRIES,
@@ -105,7 +105,7 @@ async fn grows_and_restarts() {
     };
     let kv = CrashKv::default();
     let consensus = start(&kv, limits).await;
-    let within = async {
+    let fill_and_purge = async {
         fill(&consensus, 4_000).await;
         loop {
             let status = consensus.status();
@@ -116,18 +116,21 @@ async fn grows_and_restarts() {
         }
     };
     tokio::select! {
-        () = within => {}
+        () = fill_and_purge => {}
         () = consensus.clone().drive_time() => panic!("consensus failed"),
     }
     let status = consensus.status();
     assert!(status.purged_index > 2_000 && status.purged_index <= status.snapshot_index);
     let view = consensus.view();
     // no shutdown: the process ends and unflushed data is lost
-    let again = start(&kv.after_crash(0), limits).await;
-    let outcome = propose(&again, group(3, 10)).await;
+    let restarted = start(&kv.after_crash(0), limits).await;
+    let outcome = propose(&restarted, group(3, 10)).await;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
-    assert!(again.status().purged_index <= status.purged_index);
-    let (before, after) = (digest(&view.fleet), digest(&again.view().fleet));
+    assert!(restarted.status().purged_index <= status.purged_index);
+    let (before, after) = (
+        describe_groups(&view.fleet),
+        describe_groups(&restarted.view().fleet),
+    );
     assert_eq!(before.len(), after.len());
     let differing = before.iter().zip(&after).filter(|(a, b)| a != b);
     assert_eq!(
@@ -137,7 +140,7 @@ async fn grows_and_restarts() {
     );
 }
 
-async fn too_large_is_refused() {
+async fn check_oversized_entry() {
     let consensus = start(&CrashKv::default(), LogLimits::default()).await;
     let outcome = propose(&consensus, group(1, 2_000_000)).await;
     let expected = Outcome::Rejected(Rejection::TooLarge("entry".into()));
@@ -160,10 +163,10 @@ fn block_on(future: impl Future<Output = ()>) {
 
 #[test]
 fn the_log_stays_within_its_limits() {
-    block_on(grows_and_restarts());
+    block_on(check_growth_and_restart());
 }
 
 #[test]
 fn an_entry_that_is_too_large_does_not_stop_the_log() {
-    block_on(too_large_is_refused());
+    block_on(check_oversized_entry());
 }

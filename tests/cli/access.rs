@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{has, json, line, run};
+use super::{assert_contains, json, line, run};
 use crate::support::{Node, eventually, start, start_in};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field].as_str().expect("a text")
@@ -26,23 +26,23 @@ fn a_token_can_be_created_used_and_revoked() {
     let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
     let denied = run(&node, &["groups", "delete", "g", "--token", token]).failed(1);
-    has(
+    assert_contains(
         &denied,
         &["code: forbidden", "use a token of a higher role"],
     );
     let denied = run(&node, &["tokens", "list", "--token", token]).failed(1);
-    has(&denied, &["code: forbidden"]);
+    assert_contains(&denied, &["code: forbidden"]);
     let list = line(&node, "tokens list -o wide").ok();
-    has(&list, &["ci", "viewer", "never", "admin"]);
+    assert_contains(&list, &["ci", "viewer", "never", "admin"]);
     assert!(!list.contains("amp_"), "{list}");
     let id = text(&created, "id");
     let revoked = line(&node, "tokens revoke ci").ok();
     assert_eq!(revoked, format!("{id} (ci) revoked\n"));
     assert_eq!(exit_code_with(&node, token), Some(1));
     let again = line(&node, &format!("tokens revoke {id}")).failed(1);
-    has(&again, &["code: token_not_found"]);
+    assert_contains(&again, &["code: token_not_found"]);
     let bad = line(&node, "tokens create ci --role root").failed(2);
-    has(&bad, &["viewer"]);
+    assert_contains(&bad, &["viewer"]);
 }
 
 #[test]
@@ -50,11 +50,11 @@ fn an_expired_token_is_rejected_and_removed() {
     let node = start(&[]);
     let created = json(&node, "tokens create short --role operator --ttl 1");
     let token = text(&created, "token");
-    eventually("the token is rejected", SOON, || {
+    eventually("the token is rejected", TIMEOUT, || {
         (exit_code_with(&node, token) == Some(1)).then_some(())
     });
     // any change of tokens starts the removal of expired ones
-    eventually("the token is removed", SOON, || {
+    eventually("the token is removed", TIMEOUT, || {
         json(&node, "tokens create other --role viewer --ttl 1");
         let list = line(&node, "tokens list -o name").ok();
         (!list.contains(text(&created, "id"))).then_some(())
@@ -66,7 +66,7 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = start(&["--set", "opamp.auth=token"]);
     let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
     let created = line(&node, words).ok();
-    has(
+    assert_contains(
         &created,
         &[
             "uses     0 of 3\n",
@@ -75,14 +75,14 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
         ],
     );
     let list = line(&node, "enrollment list").ok();
-    has(&list, &["edge", "active", "0 of 3", "env=prod,site=b"]);
+    assert_contains(&list, &["edge", "active", "0 of 3", "env=prod,site=b"]);
     assert!(!list.contains("amp_"), "{list}");
     let id = line(&node, "enrollment list -o name").ok();
     let revoke = format!("enrollment revoke {id}");
-    has(&line(&node, &revoke).ok(), &["revoked"]);
+    assert_contains(&line(&node, &revoke).ok(), &["revoked"]);
     assert_eq!(line(&node, "enrollment list -o name").ok(), "");
-    has(&line(&node, &revoke).failed(1), &["code: token_not_found"]);
-    has(
+    assert_contains(&line(&node, &revoke).failed(1), &["code: token_not_found"]);
+    assert_contains(
         &line(&node, "enrollment create a --label x").failed(2),
         &["KEY=VALUE"],
     );
@@ -96,7 +96,7 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
     let first = node.token.clone();
     let admins = line(&node, "tokens list -o name").ok();
     let last = line(&node, &format!("tokens revoke {admins}")).failed(1);
-    has(&last, &["code: last_admin_token"]);
+    assert_contains(&last, &["code: last_admin_token"]);
     // if the file is missing, a start creates a new token and revokes the old one
     fs::remove_file(&file).expect("a file");
     assert!(node.stop().success());
@@ -110,7 +110,7 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
     let boss = text(&other, "token").to_owned();
     let revoked = line(&node, &format!("tokens revoke {admins}"));
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
-    has(
+    assert_contains(
         &revoked.err,
         &["tokens that admin created still work", "(boss)"],
     );

@@ -12,7 +12,7 @@ use prost::Message;
 /// Capabilities: reports status, health and heartbeats, accepts and reports remote configuration, accepts restarts.
 pub(crate) const CAPABLE: u64 = 0x1 | 0x2 | 0x400 | 0x800 | 0x1000;
 /// Capabilities: only reports its status.
-pub(crate) const MUTE: u64 = 0x1;
+pub(crate) const STATUS_ONLY: u64 = 0x1;
 
 /// An agent.
 pub(crate) struct Agent {
@@ -53,14 +53,6 @@ impl Agent {
     /// Continues at another address.
     pub(crate) fn move_to(&mut self, endpoint: SocketAddr) {
         self.endpoint = endpoint;
-    }
-
-    /// Sends a disconnect message.
-    pub(crate) fn leaves(&mut self) {
-        self.exchange(wire::AgentToServer {
-            agent_disconnect: Some(wire::AgentDisconnect::default()),
-            ..Default::default()
-        });
     }
 
     /// Polls without reporting any change.

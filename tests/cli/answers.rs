@@ -1,6 +1,6 @@
 //! Configurations, groups and dispatches on the command line, in every output format.
 
-use super::{has, json, line, run, run_with};
+use super::{assert_contains, json, line, run, run_with};
 use crate::support::start;
 
 const UNKNOWN: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
@@ -11,9 +11,9 @@ fn configurations_can_be_created_listed_and_shown() {
     let first = "receivers:\r\n  otlp: {}\n";
     let put = ["configs", "put", "edge", "-"];
     let created = run_with(&node, &put, first).ok();
-    has(&created, &["edge@1 created, hash "]);
+    assert_contains(&created, &["edge@1 created, hash "]);
     let again = run_with(&node, &put, first).ok();
-    has(
+    assert_contains(
         &again,
         &["edge@1 is the newest version and has these bytes already"],
     );
@@ -24,20 +24,20 @@ fn configurations_can_be_created_listed_and_shown() {
     let named = run(&node, &[&put[..], &["-o", "name"]].concat()).ok();
     assert_eq!(named, "edge@2\n");
 
-    has(
+    assert_contains(
         &line(&node, "configs list").ok(),
         &["\nedge  2       2         "],
     );
-    has(&line(&node, "configs versions edge").ok(), &["the second"]);
+    assert_contains(&line(&node, "configs versions edge").ok(), &["the second"]);
     let versions = line(&node, "configs versions edge -o name").ok();
     assert_eq!(versions, "edge@2\nedge@1\n");
     let newest = line(&node, "configs versions edge --limit 1 -o name").ok();
     assert_eq!(newest, "edge@2\n");
     let output = line(&node, "configs show edge").ok();
-    has(&output, &["version  edge@2\n", "text/yaml\na: 1\n"]);
+    assert_contains(&output, &["version  edge@2\n", "text/yaml\na: 1\n"]);
     assert_eq!(line(&node, "configs show edge@1 --raw").ok(), first);
     let back = run_with(&node, &["configs", "put", "edge", "-"], first).ok();
-    has(
+    assert_contains(
         &back,
         &[
             "edge@3 created",
@@ -54,19 +54,19 @@ fn errors_of_configurations_contain_the_location_and_a_hint() {
     let node = start(&[]);
     let put = ["configs", "put", "edge", "-"];
     let broken = run_with(&node, &put, "a: [\n").failed(1);
-    has(&broken, &["code: invalid_yaml", "line 2, column 1"]);
+    assert_contains(&broken, &["code: invalid_yaml", "line 2, column 1"]);
     let empty = run_with(&node, &put, "").failed(1);
-    has(&empty, &["code: empty_configuration", "--allow-empty"]);
-    has(
+    assert_contains(&empty, &["code: empty_configuration", "--allow-empty"]);
+    assert_contains(
         &line(&node, "configs show edge").failed(1),
         &["code: configuration_not_found"],
     );
     run_with(&node, &[&put[..], &["--allow-empty"]].concat(), "").ok();
-    has(
+    assert_contains(
         &line(&node, "configs show edge@9").failed(1),
         &["code: version_not_found"],
     );
-    has(
+    assert_contains(
         &line(&node, "configs put edge absent.yaml").failed(1),
         &["cannot read absent.yaml: No such file"],
     );
@@ -78,31 +78,31 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put prod --selector env=prod --config edge@1 --priority 10 --max-affected 0";
     let dry_run = line(&node, &format!("{put} --dry-run")).ok();
-    has(&dry_run, &["nothing was changed", "0 agents would change"]);
+    assert_contains(&dry_run, &["nothing was changed", "0 agents would change"]);
     assert_eq!(line(&node, "groups list -o name").ok(), "");
     let created = line(&node, put).ok();
-    has(
+    assert_contains(
         &created,
         &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"],
     );
-    has(&created, &["0 agents, 0 confirmed, 0 to change"]);
+    assert_contains(&created, &["0 agents, 0 confirmed, 0 to change"]);
     let same = line(&node, "groups put prod --priority 10").ok();
-    has(&same, &["prod unchanged: env=prod\n"]);
+    assert_contains(&same, &["prod unchanged: env=prod\n"]);
     let changed = line(&node, "groups put prod --no-config").ok();
-    has(&changed, &["prod changed: env=prod", "nothing is assigned"]);
+    assert_contains(&changed, &["prod changed: env=prod", "nothing is assigned"]);
 
     let list = line(&node, "groups list").ok();
-    has(&list, &["\nprod  10        env=prod  nothing is assigned"]);
+    assert_contains(&list, &["\nprod  10        env=prod  nothing is assigned"]);
     let group = json(&node, "groups show prod");
     assert_eq!(group["priority"], 10);
     assert!(group["configuration"].is_null(), "{group}");
     let yaml = line(&node, "groups show prod -o yaml").ok();
-    has(&yaml, &["\npriority: 10\n", "\nselector: env=prod\n"]);
+    assert_contains(&yaml, &["\npriority: 10\n", "\nselector: env=prod\n"]);
     let output = line(&node, "groups show prod").ok();
-    has(&output, &["pace           slow-start\n"]);
+    assert_contains(&output, &["pace           slow-start\n"]);
 
     let dry_run = line(&node, "groups delete prod --dry-run").ok();
-    has(
+    assert_contains(
         &dry_run,
         &["nothing was changed\nwithout prod, 0 agents would change\n"],
     );
@@ -110,7 +110,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     let deleted = line(&node, "groups delete prod --max-affected 0").ok();
     assert_eq!(deleted, "prod deleted\n");
     for gone in ["groups delete prod", "groups show prod"] {
-        has(&line(&node, gone).failed(1), &["code: group_not_found"]);
+        assert_contains(&line(&node, gone).failed(1), &["code: group_not_found"]);
     }
 }
 
@@ -120,7 +120,7 @@ fn errors_of_groups_contain_the_location_and_the_reason() {
     line(&node, "groups put prod --selector *").ok();
     let selector = ["groups", "put", "x", "--selector", "env in (a"];
     let refused = run(&node, &selector).failed(1);
-    has(
+    assert_contains(
         &refused,
         &["code: invalid_selector", "at /selector, line 1"],
     );
@@ -130,14 +130,14 @@ fn errors_of_groups_contain_the_location_and_the_reason() {
         ("groups put prod --config other", "configuration_not_found"),
         ("groups put x --priority 1", "validation_failed"),
     ] {
-        has(&line(&node, words).failed(1), &["code: ", code]);
+        assert_contains(&line(&node, words).failed(1), &["code: ", code]);
     }
 }
 
 #[test]
 fn lists_can_be_empty_and_are_merged_from_pages() {
     let node = start(&[]);
-    has(&line(&node, "agents list").ok(), &["no agents\n"]);
+    assert_contains(&line(&node, "agents list").ok(), &["no agents\n"]);
     let agents = json(&node, "agents list");
     assert_eq!(agents["items"].as_array().map(Vec::len), Some(0));
     assert_eq!(agents["total"], 0);
@@ -159,18 +159,18 @@ fn dispatches_can_be_rejected_listed_and_cancelled() {
     let node = start(&[]);
     for words in ["agents restart", "agents push", "agents show"] {
         let unknown = line(&node, &format!("{words} {UNKNOWN}")).failed(1);
-        has(&unknown, &["code: agent_not_found", "`ampora agents list`"]);
+        assert_contains(&unknown, &["code: agent_not_found", "`ampora agents list`"]);
     }
     let none = line(&node, "dispatch list").ok();
-    has(&none, &["no dispatches: ", "`ampora agents restart`"]);
+    assert_contains(&none, &["no dispatches: ", "`ampora agents restart`"]);
     let output = line(&node, "agents restart --selector *").ok();
-    has(&output, &["no agent matched"]);
+    assert_contains(&output, &["no agent matched"]);
     assert_eq!(line(&node, "dispatch list -o name").ok(), "1\n");
-    has(
+    assert_contains(
         &line(&node, "dispatch show 1").ok(),
         &["state       done\n"],
     );
     assert_eq!(json(&node, "dispatch cancel 1")["state"], "done");
     let absent = line(&node, "dispatch show 9").failed(1);
-    has(&absent, &["code: dispatch_not_found"]);
+    assert_contains(&absent, &["code: dispatch_not_found"]);
 }

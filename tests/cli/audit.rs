@@ -11,7 +11,7 @@ use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;
 use serde_json::Value;
 
-use super::{has, json, line, run_with};
+use super::{assert_contains, json, line, run_with};
 use crate::support::{Node, eventually, start, start_in};
 
 /// Makes changes that result in four records: one for a version and three for a group.
@@ -26,8 +26,8 @@ fn make_changes(node: &Node) {
 #[test]
 fn changes_can_be_listed_verified_and_exported() {
     let node = start(&[]);
-    has(&line(&node, "audit list").ok(), &["no records: "]);
-    has(
+    assert_contains(&line(&node, "audit list").ok(), &["no records: "]);
+    assert_contains(
         &line(&node, "audit verify").ok(),
         &["chain    intact\nrecords  0\n"],
     );
@@ -35,7 +35,7 @@ fn changes_can_be_listed_verified_and_exported() {
     make_changes(&node);
     let list = line(&node, "audit list").ok();
     assert_eq!(list.lines().count(), 5, "{list}");
-    has(
+    assert_contains(
         &list,
         &[
             "admin  group.put       prod    priority 2 -> 3\n",
@@ -43,7 +43,7 @@ fn changes_can_be_listed_verified_and_exported() {
         ],
     );
     let wide = line(&node, "audit list --target prod --limit 1 -o wide").out;
-    has(&wide, &["127.0.0.1", "priority 2 -> 3\n"]);
+    assert_contains(&wide, &["127.0.0.1", "priority 2 -> 3\n"]);
     let names = |words: &str| line(&node, &format!("audit list {words} -o name")).ok();
     assert_eq!(names("--action version.create"), "1\n");
     assert_eq!(names("--actor nobody"), "");
@@ -52,7 +52,7 @@ fn changes_can_be_listed_verified_and_exported() {
         names("--since 2020-01-01T00:00:00Z --target prod"),
         "4\n3\n2\n"
     );
-    has(
+    assert_contains(
         &line(&node, "audit list --since today").failed(2),
         &["RFC 3339"],
     );
@@ -85,7 +85,7 @@ fn the_chain_continues_after_a_shutdown_and_a_kill() {
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     assert_eq!(line(&node, "audit export").ok(), before);
-    has(&line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
+    assert_contains(&line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
 }
 
 /// Returns the stored key of a record in the first generation, without the part number.
@@ -101,16 +101,19 @@ fn open(home: &Path) -> SledKv {
 /// Changes a stored record with valid checksums, like an attacker who knows the storage format.
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
-    let stored = parts::get(&kv, &key(seq)).expect("read").expect("there");
+    let stored = parts::get(&kv, &key(seq))
+        .expect("read")
+        .expect("it exists");
     let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("a row") else {
         panic!("no record");
     };
     let mut record = (*record).clone();
     change(&mut record);
-    let row = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("small");
+    let row =
+        encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("within the size limit");
     let mut ops = Vec::new();
     parts::put(&kv, &mut ops, &key(seq), &row).expect("fits");
-    kv.batch(ops).expect("written");
+    kv.batch(ops).expect("the write succeeds");
     kv.flush().expect("flushed");
 }
 
@@ -123,14 +126,15 @@ fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     assert!(node.stop().success());
     tamper(home.path());
     // the threads of a closed store release its lock a moment later
-    let store = std::fs::File::open(home.path().join("data/store/db")).expect("opens");
+    let store =
+        std::fs::File::open(home.path().join("data/store/db")).expect("the store can be opened");
     eventually("the lock of the store", Duration::from_secs(30), || {
         store.try_lock().ok()
     });
     drop(store);
     let node = start_in(home.path(), &[]);
     let verified = line(&node, "audit verify");
-    has(&verified.out, &["chain    broken\n"]);
+    assert_contains(&verified.out, &["chain    broken\n"]);
     let exported = line(&node, "audit export");
     assert_eq!(exported.out.lines().count(), 4, "{exported:?}");
     (verified.failed(1), exported.failed(1))
@@ -145,11 +149,11 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
             record.actor = String::from_utf8(actor).expect("text").into();
         });
     });
-    has(
+    assert_contains(
         &verified,
         &["broken at record 3: the record's content does not match its hash"],
     );
-    has(
+    assert_contains(
         &exported,
         &["record 3: the content does not match its hash"],
     );
@@ -163,8 +167,8 @@ fn a_changed_record_with_a_valid_hash_breaks_the_next_one() {
             record.hash = record.digest();
         });
     });
-    has(&verified, &["broken at record 3: the record does not link"]);
-    has(
+    assert_contains(&verified, &["broken at record 3: the record does not link"]);
+    assert_contains(
         &exported,
         &["record 3 does not follow the record before it"],
     );
@@ -175,14 +179,15 @@ fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
     let (verified, exported) = errors_after_tampering(|home| {
         let kv = open(home);
         let part = [key(2), vec![0; 2]].concat();
-        let mut value = kv.get(&part).expect("read").expect("there");
+        let mut value = kv.get(&part).expect("read").expect("it exists");
         let middle = value.len() / 2;
         value[middle] ^= 1;
-        kv.batch(vec![Op::Put(part, value)]).expect("written");
+        kv.batch(vec![Op::Put(part, value)])
+            .expect("the write succeeds");
         kv.flush().expect("flushed");
     });
-    has(&verified, &["broken at record 2: "]);
-    has(&exported, &["record 2 cannot be read"]);
+    assert_contains(&verified, &["broken at record 2: "]);
+    assert_contains(&exported, &["record 2 cannot be read"]);
 }
 
 #[test]
@@ -191,8 +196,8 @@ fn a_removed_record_is_reported_as_missing() {
         let kv = open(home);
         let mut ops = Vec::new();
         parts::remove(&kv, &mut ops, &key(1)).expect("listed");
-        kv.batch(ops).expect("written");
+        kv.batch(ops).expect("the write succeeds");
         kv.flush().expect("flushed");
     });
-    has(&verified, &["broken at record 1: the record is missing"]);
+    assert_contains(&verified, &["broken at record 1: the record is missing"]);
 }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::agent::{Agent, CAPABLE};
-use super::{CommandResult, has, json, line, run, run_with};
+use super::{CommandResult, assert_contains, json, line, run, run_with};
 use crate::support::{Node, ampora, eventually, start, start_in};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The value that a restore adds to fences and epochs.
 const JUMP: u64 = 1 << 32;
@@ -22,9 +22,9 @@ const JUMP: u64 = 1 << 32;
 /// The flag with which a server requests the full state of an agent.
 const REPORT_FULL_STATE: u64 = 1;
 
-fn arrived(node: &Node, number: u8) -> Agent {
+fn connect_agent(node: &Node, number: u8) -> Agent {
     let agent = Agent::connect(node.opamp_addr, number, CAPABLE);
-    eventually("the report of the agent", SOON, || {
+    eventually("the report of the agent", TIMEOUT, || {
         let list = json(node, &format!("agents list -q host-{number}"));
         (!list["items"].as_array()?.is_empty()).then_some(())
     });
@@ -37,7 +37,7 @@ fn save(node: &Node, file: &Path) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-fn offline(home: &Path, words: &[&str], file: &Path) -> CommandResult {
+fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
     let mut command = ampora(home);
     command.arg("backup").args(words).arg(file);
     CommandResult::run(command)
@@ -46,7 +46,7 @@ fn offline(home: &Path, words: &[&str], file: &Path) -> CommandResult {
 /// Restores a backup into the data directory of a node that is later started with `start_in(home)`.
 fn restore(home: &Path, file: &Path) -> Value {
     let words = ["restore", "--data-dir", "data", "-o", "json"];
-    serde_json::from_str(&offline(home, &words, file).ok()).expect("JSON")
+    serde_json::from_str(&run_backup(home, &words, file).ok()).expect("JSON")
 }
 
 /// Returns all files below a directory with their content.
@@ -100,22 +100,22 @@ type Acked = Mutex<BTreeMap<String, String>>;
 
 /// Creates versions until `stop` is set.
 fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
-    let mut turn = 0;
+    let mut iteration = 0;
     while !stop.load(Ordering::Relaxed) {
-        turn += 1;
-        let body = format!("writer: {writer}\nturn: {turn}\n");
+        iteration += 1;
+        let body = format!("writer: {writer}\nturn: {iteration}\n");
         let name = format!("load-{writer}");
         let put = run_with(node, &["configs", "put", &name, "-", "-o", "name"], &body).ok();
         acked
             .lock()
-            .expect("whole")
+            .expect("unpoisoned")
             .insert(put.trim_end().to_owned(), body);
     }
 }
 
 fn wait_for_more_acks(acked: &Acked, count: usize) -> BTreeMap<String, String> {
-    eventually("acknowledged versions", SOON, || {
-        let acked = acked.lock().expect("whole");
+    eventually("acknowledged versions", TIMEOUT, || {
+        let acked = acked.lock().expect("unpoisoned");
         (acked.len() > count).then(|| acked.clone())
     })
 }
@@ -137,7 +137,7 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
         let before = wait_for_more_acks(&acked, 6);
         let saved = save(source, file);
         // the clients continued during the backup
-        let during = acked.lock().expect("whole").len();
+        let during = acked.lock().expect("unpoisoned").len();
         wait_for_more_acks(&acked, during + 3);
         stop.store(true, Ordering::Relaxed);
         (before, saved)
@@ -151,7 +151,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     let source = start(&[]);
     run_with(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     line(&source, "groups put prod --selector env=prod --config edge").ok();
-    let mut agents: Vec<Agent> = (1..=3).map(|number| arrived(&source, number)).collect();
+    let mut agents: Vec<Agent> = (1..=3).map(|n| connect_agent(&source, n)).collect();
     let last_fence = agents.iter().map(|agent| fence(&source, agent)).max();
     let (before, saved) = save_under_load(&source, &file);
     let agents_before = stable_agent_fields(&source);
@@ -160,7 +160,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     source.kill();
 
     assert_eq!(saved["lineage"], cluster["cluster_id"]);
-    let inspected = offline(home.path(), &["inspect", "-o", "json"], &file).ok();
+    let inspected = run_backup(home.path(), &["inspect", "-o", "json"], &file).ok();
     let inspected: Value = serde_json::from_str(&inspected).expect("JSON");
     assert_eq!(inspected, saved);
     assert_eq!(inspected["rows"]["agents"], 3);
@@ -197,8 +197,8 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     );
     let group = json(&node, "groups show prod");
     assert_eq!(group["settled"], groups_before["settled"]);
-    has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
-    has(
+    assert_contains(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
+    assert_contains(
         &line(&node, "audit list --action cluster.restore -o wide").ok(),
         &[&lineages[0], cluster["cluster_id"].as_str().expect("text")],
     );
@@ -208,7 +208,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
         let response = agent.poll();
         assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
         // the agent gets a response before its session is in the log
-        eventually("the session of the agent", SOON, || {
+        eventually("the session of the agent", TIMEOUT, || {
             (fence(&node, agent) > last_fence.unwrap_or_default() + JUMP).then_some(())
         });
     }
@@ -218,7 +218,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     let node = start_in(&home, &[]);
     assert_eq!(line(&node, "configs show edge --raw").ok(), "after: 1\n");
     assert_eq!(stable_agent_fields(&node), agents_before);
-    has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
+    assert_contains(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
     assert!(node.stop().success());
 }
 
@@ -237,7 +237,7 @@ fn without_its_file_the_previous_admin_token_is_revoked() {
     assert_ne!(node.token, token);
     line(&node, "status").ok();
     let refused = run(&node, &["agents", "list", "--token", &token]).failed(1);
-    has(&refused, &["unauthenticated"]);
+    assert_contains(&refused, &["unauthenticated"]);
     run(&node, &["agents", "list", "--token", watcher]).ok();
 }
 
@@ -249,7 +249,7 @@ fn a_restored_cluster_has_one_node_with_the_configured_id() {
     save(&source, &file);
     assert!(source.stop().success());
     let words = ["restore", "--data-dir", "data", "--set", "node.id=7"];
-    offline(home.path(), &words, &file).ok();
+    run_backup(home.path(), &words, &file).ok();
     let node = start_in(home.path(), &[]);
     let cluster = json(&node, "cluster status");
     assert_eq!(
@@ -269,7 +269,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
-    let mut agent = arrived(&source, 1);
+    let mut agent = connect_agent(&source, 1);
     let words = format!("agents restart {} --no-wait -o json", agent.uid());
     let accepted: Value = serde_json::from_str(&line(&source, &words).ok()).expect("JSON");
     save(&source, &file);
@@ -291,7 +291,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     let dispatch = json(&node, &format!("dispatch show {}", id.trim_matches('"')));
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["state"], "failed");
-    has(
+    assert_contains(
         &dispatch["deliveries"][0]["error"].to_string(),
         &["outcome_unknown"],
     );
@@ -304,9 +304,9 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
-    let mut agent = arrived(&source, 1);
-    agent.leaves();
-    eventually("the goodbye", SOON, || {
+    let mut agent = connect_agent(&source, 1);
+    agent.leave();
+    eventually("the goodbye", TIMEOUT, || {
         let output = json(&source, &format!("agents show {}", agent.uid()));
         (output["state"] == "disconnected").then_some(())
     });
@@ -360,21 +360,21 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
     let file = home.path().join("bad.backup");
     for (bytes, message) in cases {
         fs::write(&file, bytes).expect("written");
-        has(
-            &offline(home.path(), &["inspect"], &file).failed(1),
+        assert_contains(
+            &run_backup(home.path(), &["inspect"], &file).failed(1),
             &["cannot use ", message],
         );
         let words = ["restore", "--data-dir", "data"];
-        has(
-            &offline(home.path(), &words, &file).failed(1),
+        assert_contains(
+            &run_backup(home.path(), &words, &file).failed(1),
             &["cannot restore ", message],
         );
         let data = home.path().join("data").try_exists();
         assert!(!data.expect("readable"), "{message}");
     }
     let missing = home.path().join("none.backup");
-    has(
-        &offline(home.path(), &["inspect"], &missing).failed(1),
+    assert_contains(
+        &run_backup(home.path(), &["inspect"], &missing).failed(1),
         &["cannot read "],
     );
 }
@@ -386,14 +386,14 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     let node = start_in(home.path(), &[]);
     save(&node, &file);
     let words = ["restore", "--data-dir", "data"];
-    let refused = || offline(home.path(), &words, &file).failed(1);
-    has(
+    let refused = || run_backup(home.path(), &words, &file).failed(1);
+    assert_contains(
         &refused(),
         &["is in use by another process", &node.pid().to_string()],
     );
     assert!(node.stop().success());
     let before = read_all_files(&home.path().join("data"));
-    has(
+    assert_contains(
         &refused(),
         &["is not empty: a backup is restored into an empty directory only"],
     );
@@ -403,8 +403,8 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     fs::create_dir(&other).expect("made");
     fs::write(other.join("thesis.txt"), "years of work").expect("written");
     let words = ["restore", "--data-dir", "other"];
-    has(
-        &offline(home.path(), &words, &file).failed(1),
+    assert_contains(
+        &run_backup(home.path(), &words, &file).failed(1),
         &["other is not empty"],
     );
     assert_eq!(read_all_files(&other).len(), 1);
@@ -429,9 +429,12 @@ fn an_unfinished_restore_cannot_be_opened() {
         "--set",
         "admin.listen=127.0.0.1:0",
     ]);
-    has(&CommandResult::run(serve).failed(1), &[message]);
+    assert_contains(&CommandResult::run(serve).failed(1), &[message]);
     let words = ["restore", "--data-dir", "data"];
-    has(&offline(home.path(), &words, &file).failed(1), &[message]);
+    assert_contains(
+        &run_backup(home.path(), &words, &file).failed(1),
+        &[message],
+    );
 }
 
 #[test]
@@ -444,22 +447,22 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     assert_eq!(mode & 0o777, 0o600);
     let name = file.to_str().expect("text");
     let refused = run(&node, &["backup", "save", name]).failed(1);
-    has(&refused, &["fleet.backup exists: --force replaces it"]);
+    assert_contains(&refused, &["fleet.backup exists: --force replaces it"]);
     let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();
     let second: Value = serde_json::from_str(&text).expect("JSON");
     assert_ne!(first["id"], second["id"]);
     let output = run(&node, &["backup", "inspect", name]).ok();
-    has(
+    assert_contains(
         &output,
         &["1 tokens", second["sha256"].as_str().expect("text")],
     );
     assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains(&node.token));
     let token = ["--token", "amp_nobody"];
     let refused = [&["backup", "save", "other.backup"][..], &token].concat();
-    has(&run(&node, &refused).failed(1), &["unauthenticated"]);
+    assert_contains(&run(&node, &refused).failed(1), &["unauthenticated"]);
     let gone = home.path().join("gone/fleet.backup");
     let refused = run(&node, &["backup", "save", gone.to_str().expect("text")]).failed(1);
-    has(&refused, &["cannot write ", "gone/fleet.backup"]);
+    assert_contains(&refused, &["cannot write ", "gone/fleet.backup"]);
     let files = read_all_files(home.path());
     assert_eq!(files.keys().collect::<Vec<_>>(), [&file], "no partial file");
 }

@@ -4,20 +4,20 @@
 use serde_json::{Value, json};
 
 use super::agent::{Agent, CAPABLE};
-use super::fleet::{SOON, arrived};
-use super::{has, json, line, run, run_with};
+use super::fleet::{TIMEOUT, connect_agent};
+use super::{assert_contains, json, line, run, run_with};
 use crate::support::{Node, eventually, start, start_in};
 
 #[test]
 fn labels_can_be_added_tried_and_removed() {
     let node = start(&[]);
-    let uid = arrived(&node, 1, CAPABLE).uid();
+    let uid = connect_agent(&node, 1, CAPABLE).uid();
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     line(&node, "groups put edge --selector env=edge --config edge").ok();
     let printed = line(&node, &format!("agents label {uid} team=core zone=a")).ok();
-    has(&printed, &["team=core, zone=a"]);
+    assert_contains(&printed, &["team=core, zone=a"]);
     let dry_run = line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
-    has(
+    assert_contains(
         &dry_run,
         &["would be offered another", "nothing was changed"],
     );
@@ -25,9 +25,9 @@ fn labels_can_be_added_tried_and_removed() {
         &node,
         &format!("agents label {uid} env=edge --max-affected 0"),
     );
-    has(&refused.failed(1), &["code: too_many_affected"]);
+    assert_contains(&refused.failed(1), &["code: too_many_affected"]);
     let printed = line(&node, &format!("agents label {uid} env=edge zone-")).ok();
-    has(&printed, &["env=edge, team=core, group edge"]);
+    assert_contains(&printed, &["env=edge, team=core, group edge"]);
     let agent = json(&node, &format!("agents show {uid}"));
     assert_eq!(
         agent["server_labels"],
@@ -35,9 +35,9 @@ fn labels_can_be_added_tried_and_removed() {
     );
     assert_eq!(agent["labels"]["env"], "prod");
     let output = line(&node, &format!("agents show {uid}")).ok();
-    has(&output, &["server labels"]);
+    assert_contains(&output, &["server labels"]);
     let bad = run(&node, &["agents", "label", &uid, "a b=c"]).failed(1);
-    has(&bad, &["code: validation_failed", "/a b"]);
+    assert_contains(&bad, &["code: validation_failed", "/a b"]);
     for words in ["", "team", "=x"] {
         line(&node, &format!("agents label {uid} {words}")).failed(2);
     }
@@ -46,10 +46,10 @@ fn labels_can_be_added_tried_and_removed() {
 #[test]
 fn an_agent_can_be_removed_once_it_is_disconnected() {
     let node = start(&[]);
-    let mut agent = arrived(&node, 1, CAPABLE);
+    let mut agent = connect_agent(&node, 1, CAPABLE);
     let forget = format!("agents forget {}", agent.uid());
     let refused = line(&node, &forget).failed(1);
-    has(
+    assert_contains(
         &refused,
         &["code: agent_connected", "only a disconnected agent"],
     );
@@ -61,17 +61,17 @@ fn an_agent_can_be_removed_once_it_is_disconnected() {
     // the response to its last message would contain the restart
     line(&node, &format!("dispatch cancel {id}")).ok();
     agent.leave();
-    eventually("the disconnect", SOON, || {
+    eventually("the disconnect", TIMEOUT, || {
         let output = json(&node, &format!("agents show {}", agent.uid()));
         (output["state"] == "disconnected").then_some(())
     });
     let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid());
     let id = line(&node, &dispatch_request).ok();
-    has(&line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
+    assert_contains(&line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
     let dispatch = json(&node, &format!("dispatch show {id}"));
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
-    has(&line(&node, &forget).failed(1), &["code: agent_not_found"]);
-    let back = arrived(&node, 1, CAPABLE);
+    assert_contains(&line(&node, &forget).failed(1), &["code: agent_not_found"]);
+    let back = connect_agent(&node, 1, CAPABLE);
     assert_eq!(back.uid(), agent.uid(), "the agent may connect again");
 }
 
@@ -87,7 +87,7 @@ fn differences_are_shown_as_patches() {
     assert_eq!(line(&node, "configs diff edge 2 2").ok(), "");
     let response = json(&node, "configs diff edge 2 1");
     assert_eq!(response["files"][0]["change"], "changed");
-    has(
+    assert_contains(
         &line(&node, "configs diff edge 1 9").failed(1),
         &["code: version_not_found"],
     );
@@ -115,7 +115,7 @@ fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value)
 fn a_repeated_key_returns_the_same_response_after_restarts() {
     let home = tempfile::tempdir().expect("a directory");
     let mut node = start_in(home.path(), &[]);
-    let uid = arrived(&node, 1, CAPABLE).uid();
+    let uid = connect_agent(&node, 1, CAPABLE).uid();
     let dispatch_request = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     let group = json!({"selector": "*"});
     let other = json!({"selector": "env=prod"});
@@ -123,8 +123,8 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
     assert_eq!(status, 202);
     let (status, created) = send_with_key(&node, "PUT", "/groups/g", "group", &group);
     assert_eq!(status, 201);
-    for kills in [true, false] {
-        if kills {
+    for is_killed in [true, false] {
+        if is_killed {
             node.kill();
         } else {
             assert!(node.stop().success());
@@ -152,27 +152,27 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
 #[test]
 fn the_agent_that_left_first_makes_room_unless_it_has_labels() {
     let node = start(&["--set", "agents.max=3"]);
-    let mut gone = [3, 2, 1].map(|number| arrived(&node, number, CAPABLE));
+    let mut gone = [3, 2, 1].map(|number| connect_agent(&node, number, CAPABLE));
     line(&node, &format!("agents label {} rack=7", gone[0].uid())).ok();
     for agent in &mut gone {
         agent.leave();
-        eventually("the disconnect", SOON, || {
+        eventually("the disconnect", TIMEOUT, || {
             let output = json(&node, &format!("agents show {}", agent.uid()));
             (output["state"] == "disconnected").then_some(())
         });
     }
-    has(&line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);
-    let known = || {
+    assert_contains(&line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);
+    let are_listed = || {
         let list = line(&node, "agents list -o name").ok();
         gone.each_ref().map(|agent| list.contains(&agent.uid()))
     };
-    arrived(&node, 4, CAPABLE);
-    assert_eq!(known(), [true, false, true]);
-    arrived(&node, 5, CAPABLE);
-    assert_eq!(known(), [true, false, false]);
+    connect_agent(&node, 4, CAPABLE);
+    assert_eq!(are_listed(), [true, false, true]);
+    connect_agent(&node, 5, CAPABLE);
+    assert_eq!(are_listed(), [true, false, false]);
     let mut refused = Agent::connect(node.opamp_addr, 6, CAPABLE);
-    eventually("a refusal", SOON, || refused.poll().error_response);
-    has(
+    eventually("a refusal", TIMEOUT, || refused.poll().error_response);
+    assert_contains(
         &line(&node, "status").ok(),
         &["degraded: new agents are refused"],
     );

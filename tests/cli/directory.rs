@@ -6,8 +6,8 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::agent::CAPABLE;
-use super::fleet::{SOON, arrived};
-use super::{CommandResult, has, json, line, run_with};
+use super::fleet::{TIMEOUT, connect_agent};
+use super::{CommandResult, assert_contains, json, line, run_with};
 use crate::support::{Node, eventually, start};
 
 const EDGE: (&str, &str) = ("configurations/edge.yaml", "rate: ${ampora:rate}\n");
@@ -50,22 +50,22 @@ fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
 #[test]
 fn a_directory_is_applied_once_and_reverted() {
     let node = start(&[]);
-    let mut agent = arrived(&node, 1, CAPABLE);
+    let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
-    has(
+    assert_contains(
         &apply(&node, &first, "--dry-run").ok(),
         &["create group prod (1 agent)", "nothing was changed"],
     );
-    has(
+    assert_contains(
         &apply(&node, &first, "--max-affected 0").failed(1),
         &["too_many_affected"],
     );
-    has(
+    assert_contains(
         &apply(&node, &first, "--max-affected 1").ok(),
         &["applied 2 changes"],
     );
-    let offer = eventually("the offer", SOON, || agent.poll().remote_config);
-    has(&format!("{offer:?}"), &["rate: 1.10"]);
+    let offer = eventually("the offer", TIMEOUT, || agent.poll().remote_config);
+    assert_contains(&format!("{offer:?}"), &["rate: 1.10"]);
     let original = json(&node, "groups show prod");
     assert_eq!(
         apply(&node, &first, "--prune").ok(),
@@ -78,7 +78,7 @@ fn a_directory_is_applied_once_and_reverted() {
         (PROD.0, &prod),
         ("groups/lab.yml", "selector: env=lab"),
     ]);
-    has(
+    assert_contains(
         &apply(&node, &second, "").ok(),
         &[
             "edge@1 -> edge@2",
@@ -138,13 +138,13 @@ fn a_broken_file_is_named_and_changes_nothing() {
         ("groups/z.yamll", PROD.1, "extensions"),
     ] {
         let error = apply(&node, directory(&[(path, text)]), "").failed(1);
-        has(&error, &[path.trim_end_matches("/a.yaml"), words]);
+        assert_contains(&error, &[path.trim_end_matches("/a.yaml"), words]);
     }
     let (linking, other) = (directory(&[]), directory(&[]));
     std::os::unix::fs::symlink(other.path().join(EDGE.0), linking.path().join(version))
         .expect("a link");
-    has(&apply(&node, &linking, "").failed(1), &["leads out"]);
-    has(
+    assert_contains(&apply(&node, &linking, "").failed(1), &["leads out"]);
+    assert_contains(
         &apply(&node, other.path().join("groups"), "--prune").failed(1),
         &["no files"],
     );
@@ -164,11 +164,11 @@ fn an_export_reproduces_the_directory() {
     ];
     let (source, copy) = (directory(&files), TempDir::new().expect("a directory"));
     apply(&node, &source, "").ok();
-    has(
+    assert_contains(
         &export(&node, &source, "").ok(),
         &["0 files written, 0 removed"],
     );
-    has(
+    assert_contains(
         &export(&node, &copy, "").failed(0),
         &["b.yaml: seems to contain a secret"],
     );
@@ -178,17 +178,17 @@ fn an_export_reproduces_the_directory() {
             text
         );
     }
-    has(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
+    assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
     run_with(&node, &["configs", "put", "edge", "-"], "a: 2").ok();
     run_with(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
     line(&node, "groups put prod --var zone=010").ok();
-    has(&export(&node, &copy, "").failed(1), &["--force"]);
-    has(
+    assert_contains(&export(&node, &copy, "").failed(1), &["--force"]);
+    assert_contains(
         &export(&node, &copy, "--force").failed(0),
         &["pinned to an older version"],
     );
-    has(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
+    assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
     run_with(
         &node,
@@ -196,7 +196,7 @@ fn an_export_reproduces_the_directory() {
         "a: 2",
     )
     .ok();
-    has(
+    assert_contains(
         &export(&node, &copy, "--force").failed(1),
         &["cannot be the name of a file"],
     );
@@ -217,7 +217,7 @@ fn the_commands_of_the_ci_examples_work() {
             .collect();
         assert_eq!(outputs.len(), 2);
     }
-    has(&line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
+    assert_contains(&line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
 }
 
 #[test]
@@ -226,10 +226,10 @@ fn links_and_missing_folders_destroy_nothing() {
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();
     std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).expect("a link");
-    has(&export(&node, &fleet, "--force").failed(1), &["links"]);
+    assert_contains(&export(&node, &fleet, "--force").failed(1), &["links"]);
     assert!(fleet.path().join("configurations/a/part.yaml").exists());
 
-    fs::remove_dir_all(fleet.path().join("groups")).expect("removed");
-    has(&apply(&node, &fleet, "--prune").failed(1), &["is missing"]);
+    fs::remove_dir_all(fleet.path().join("groups")).expect("it can be removed");
+    assert_contains(&apply(&node, &fleet, "--prune").failed(1), &["is missing"]);
     assert_eq!(line(&node, "groups list -o name").ok(), "prod\n");
 }

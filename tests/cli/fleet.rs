@@ -4,16 +4,16 @@ use std::{process::Stdio, time::Duration};
 
 use ampora_proto::wire;
 
-use super::agent::{Agent, CAPABLE, MUTE};
-use super::{Background, has, json, line, run, run_with, typed};
+use super::agent::{Agent, CAPABLE, STATUS_ONLY};
+use super::{Background, assert_contains, command_for, json, line, run, run_with};
 use crate::support::{Node, eventually, start};
 
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects an agent and waits until the node has processed its report.
-pub(crate) fn arrived(node: &Node, number: u8, capabilities: u64) -> Agent {
+pub(crate) fn connect_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
     let agent = Agent::connect(node.opamp_addr, number, capabilities);
-    eventually("the report of the agent", SOON, || {
+    eventually("the report of the agent", TIMEOUT, || {
         let list = json(node, &format!("agents list -q host-{number}"));
         let mut items = list["items"].as_array()?.iter();
         items.find(|item| item["instance_uid"] == agent.uid().as_str())?;
@@ -25,12 +25,12 @@ pub(crate) fn arrived(node: &Node, number: u8, capabilities: u64) -> Agent {
 #[test]
 fn agents_can_be_listed_and_filtered() {
     let node = start(&[]);
-    let first = arrived(&node, 1, CAPABLE);
-    let second = arrived(&node, 2, MUTE);
+    let first = connect_agent(&node, 1, CAPABLE);
+    let second = connect_agent(&node, 2, STATUS_ONLY);
     let list = line(&node, "agents list").ok();
     assert_eq!(list.lines().count(), 3, "{list}");
-    has(&list, &[&first.uid(), "connected  healthy"]);
-    has(&list, &["host-1\\u{1b}[2J"]);
+    assert_contains(&list, &[&first.uid(), "connected  healthy"]);
+    assert_contains(&list, &["host-1\\u{1b}[2J"]);
     assert!(!list.contains('\u{1b}'), "{list}");
     let names = |words: &str| line(&node, &format!("agents list {words} -o name")).ok();
     let both = format!("{}\n{}\n", first.uid(), second.uid());
@@ -38,28 +38,28 @@ fn agents_can_be_listed_and_filtered() {
     assert_eq!(names("-q HOST-2"), format!("{}\n", second.uid()));
     assert_eq!(names("--state disconnected"), "");
     let none = line(&node, "agents list --group none").failed(1);
-    has(&none, &["code: group_not_found"]);
+    assert_contains(&none, &["code: group_not_found"]);
     let mistyped = line(&node, "agents list --selector prod").ok();
-    has(
+    assert_contains(
         &mistyped,
         &["no agents\nhint: `prod` selects agents that have a label named prod"],
     );
     for (selector, hint) in [("env=prod*", "use `=~`"), ("server.address=db", "quote a")] {
-        has(
+        assert_contains(
             &line(&node, &format!("agents list --selector {selector}")).ok(),
             &[hint],
         );
     }
     let one = line(&node, "agents list --limit 1");
     assert_eq!(one.out.lines().count(), 2, "{one:?}");
-    has(&one.err, &["there are more"]);
+    assert_contains(&one.err, &["there are more"]);
 }
 
 #[test]
 fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
     let node = start(&[]);
-    let first = arrived(&node, 1, CAPABLE);
-    arrived(&node, 2, CAPABLE);
+    let first = connect_agent(&node, 1, CAPABLE);
+    connect_agent(&node, 2, CAPABLE);
     let uid = first.uid();
     let name = json(&node, &format!("agents show {uid}"))["name"].clone();
     let name = name.as_str().expect("a name");
@@ -68,31 +68,31 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
         assert_eq!(output.trim(), uid, "{text}");
     }
     let unknown = line(&node, "agents restart web-1").failed(1);
-    has(
+    assert_contains(
         &unknown,
         &["no agent is named `web-1`", "agents list -q web-1"],
     );
     let labelled = run(&node, &["agents", "label", name, "team=core"]).ok();
-    has(&labelled, &["team=core"]);
+    assert_contains(&labelled, &["team=core"]);
 }
 
 #[test]
 fn many_agents_are_not_restarted_by_mistake() {
     let node = start(&[]);
-    let agents: Vec<_> = (1..=11).map(|n| arrived(&node, n, CAPABLE)).collect();
+    let agents: Vec<_> = (1..=11).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let restart = "agents restart --selector env=prod --no-wait -o name";
     let refused = line(&node, restart).failed(1);
-    has(
+    assert_contains(
         &refused,
         &["11 agents would be restarted", "--max-affected 11 or --yes"],
     );
     let dry_run = line(&node, "agents restart --selector env=prod --dry-run").ok();
-    has(
+    assert_contains(
         &dry_run,
         &["nothing was done: 11 agents would be restarted\n"],
     );
     let few = line(&node, &format!("{restart} --max-affected 10")).failed(1);
-    has(&few, &["code: too_many_affected"]);
+    assert_contains(&few, &["code: too_many_affected"]);
     assert_eq!(line(&node, "dispatch list -o name").ok(), "");
     line(&node, &format!("{restart} --max-affected 11")).ok();
     line(&node, &format!("{restart} --yes")).ok();
@@ -102,30 +102,30 @@ fn many_agents_are_not_restarted_by_mistake() {
 #[test]
 fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
     let node = start(&[]);
-    let _agent = arrived(&node, 1, CAPABLE);
+    let _agent = connect_agent(&node, 1, CAPABLE);
     let none = line(&node, "groups put lab --selector env=lab").ok();
-    has(&none, &["0 agents", "hint: no agent has these labels yet"]);
+    assert_contains(&none, &["0 agents", "hint: no agent has these labels yet"]);
     line(&node, "groups put first --selector env=prod").ok();
     let late = line(&node, "groups put late --selector env=prod").ok();
     let hint = "hint: 1 agent matches, but group first has it: a higher --priority makes it a member of late\n";
-    has(&late, &[hint]);
-    has(&line(&node, "groups preview late").ok(), &[hint]);
+    assert_contains(&late, &[hint]);
+    assert_contains(&line(&node, "groups preview late").ok(), &[hint]);
     let higher = line(&node, "groups put late --priority 1").ok();
-    has(&higher, &["1 agent, "]);
+    assert_contains(&higher, &["1 agent, "]);
 }
 
 #[test]
 fn agents_can_be_shown_completely_and_in_parts() {
     let node = start(&[]);
-    let uid = arrived(&node, 1, CAPABLE).uid();
+    let uid = connect_agent(&node, 1, CAPABLE).uid();
     let output = line(&node, &format!("agents show {uid}")).ok();
-    has(&output, &["AcceptsRestartCommand", "env=prod"]);
-    has(&output, &["connected by http to node 1"]);
+    assert_contains(&output, &["AcceptsRestartCommand", "env=prod"]);
+    assert_contains(&output, &["connected by http to node 1"]);
     let health = line(&node, &format!("agents show {uid} --health")).ok();
-    has(&health, &["agent healthy"]);
+    assert_contains(&health, &["agent healthy"]);
     for part in ["--effective-config", "--components"] {
         let none = line(&node, &format!("agents show {uid} {part}")).failed(1);
-        has(&none, &["code: not_reported"]);
+        assert_contains(&none, &["code: not_reported"]);
     }
 }
 
@@ -135,7 +135,7 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     let output_file = node.data_dir().join("shown");
     let read = || std::fs::read_to_string(&output_file).unwrap_or_default();
     let output = std::fs::File::create(&output_file).unwrap();
-    let mut command = typed(
+    let mut command = command_for(
         &node,
         &[
             "agents",
@@ -147,35 +147,35 @@ fn a_watched_list_is_printed_again_when_it_changes() {
         ],
     );
     let mut watch = Background::start(command.stdout(output));
-    eventually("the empty list", SOON, || {
+    eventually("the empty list", TIMEOUT, || {
         read().starts_with("no agents\n").then_some(())
     });
-    let mut agent = Agent::connect(node.opamp_addr, 1, MUTE);
-    eventually("the list with the agent", SOON, || {
+    let mut agent = Agent::connect(node.opamp_addr, 1, STATUS_ONLY);
+    eventually("the list with the agent", TIMEOUT, || {
         let text = read();
         (text.contains("LAST SEEN") && text.contains(&agent.uid())).then_some(())
     });
     agent.leave();
-    eventually("the list without the agent", SOON, || {
+    eventually("the list without the agent", TIMEOUT, || {
         (read().matches("no agents\n").count() > 1).then_some(())
     });
     watch.interrupt();
-    let ended = eventually("the end of the watch", SOON, || watch.ended());
+    let ended = eventually("the end of the watch", TIMEOUT, || watch.ended());
     assert_eq!(ended, Some(0));
 }
 
 #[test]
 fn a_configuration_reaches_the_agents_of_a_group() {
     let node = start(&[]);
-    let mut agent = arrived(&node, 1, CAPABLE);
+    let mut agent = connect_agent(&node, 1, CAPABLE);
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put all --selector * --config edge";
     let dry_run = line(&node, &format!("{put} --dry-run")).ok();
-    has(&dry_run, &["1 agent would change", &agent.uid()]);
+    assert_contains(&dry_run, &["1 agent would change", &agent.uid()]);
     let many = line(&node, &format!("{put} --max-affected 0")).failed(1);
-    has(&many, &["code: too_many_affected"]);
+    assert_contains(&many, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
-    has(
+    assert_contains(
         &line(&node, preview).ok(),
         &[
             "all would match 1 agent, 1 agent would change",
@@ -185,37 +185,37 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     let changing = line(&node, &format!("{preview} -o name")).ok();
     assert_eq!(changing.trim(), agent.uid());
     let created = line(&node, put).ok();
-    has(&created, &["1 agent, 0 confirmed, 1 to change"]);
+    assert_contains(&created, &["1 agent, 0 confirmed, 1 to change"]);
 
-    let hash = eventually("an offer", SOON, || {
+    let hash = eventually("an offer", TIMEOUT, || {
         Some(agent.poll().remote_config?.config_hash)
     });
     agent.report_applied(&hash);
-    eventually("a confirmation", SOON, || {
+    eventually("a confirmation", TIMEOUT, || {
         (json(&node, "groups show all")["confirmed"] == 1).then_some(())
     });
     let list = line(&node, "agents list -o wide").ok();
-    has(&list, &["applied", "edge@1"]);
-    eventually("a settled version", SOON, || {
+    assert_contains(&list, &["applied", "edge@1"]);
+    eventually("a settled version", TIMEOUT, || {
         (json(&node, "groups show all")["settled"]["version"] == 1).then_some(())
     });
 
     run_with(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
     line(&node, "groups put all --config edge").ok();
     let back = line(&node, "groups revert all --dry-run").ok();
-    has(&back, &["nothing was changed"]);
+    assert_contains(&back, &["nothing was changed"]);
     let back = line(&node, "groups revert all").ok();
-    has(&back, &["all changed: *\nconfiguration  edge@1\n"]);
+    assert_contains(&back, &["all changed: *\nconfiguration  edge@1\n"]);
 }
 
 #[test]
 fn the_restart_command_waits_until_the_agent_has_restarted() {
     let node = start(&[]);
-    let mut agent = arrived(&node, 1, CAPABLE);
-    let mut command = typed(&node, &["agents", "restart", &agent.uid()]);
+    let mut agent = connect_agent(&node, 1, CAPABLE);
+    let mut command = command_for(&node, &["agents", "restart", &agent.uid()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut restart = Background::start(&mut command);
-    eventually("the command", SOON, || {
+    eventually("the command", TIMEOUT, || {
         let command = agent.poll().command?;
         assert_eq!(command.r#type, i32::from(wire::CommandType::Restart));
         Some(())
@@ -224,48 +224,48 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
     agent.report_health(false);
     agent.report_health(true);
     let printed = restart.wait_for_result().ok();
-    has(&printed, &["deliveries  1 succeeded\n", &agent.uid()]);
+    assert_contains(&printed, &["deliveries  1 succeeded\n", &agent.uid()]);
 }
 
 #[test]
 fn an_interrupted_command_reports_that_the_dispatch_continues() {
     let node = start(&["--set", "log.level=debug"]);
-    let agent = arrived(&node, 1, CAPABLE);
-    let mut command = typed(&node, &["agents", "restart", &agent.uid()]);
+    let agent = connect_agent(&node, 1, CAPABLE);
+    let mut command = command_for(&node, &["agents", "restart", &agent.uid()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut restart = Background::start(&mut command);
-    eventually("a query of the dispatch", SOON, || {
+    eventually("a query of the dispatch", TIMEOUT, || {
         node.log().contains("/api/v1/dispatches/1").then_some(())
     });
     restart.interrupt();
     let printed = restart.wait_for_result().failed(1);
-    has(&printed, &["`ampora dispatch show 1`"]);
+    assert_contains(&printed, &["`ampora dispatch show 1`"]);
 }
 
 #[test]
 fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
     let node = start(&[]);
-    let mute = arrived(&node, 1, MUTE);
+    let mute = connect_agent(&node, 1, STATUS_ONLY);
     let refused = line(&node, &format!("agents restart {}", mute.uid())).failed(1);
-    has(&refused, &["code: lacks_capability"]);
+    assert_contains(&refused, &["code: lacks_capability"]);
     let skipped = line(&node, "agents restart --selector env=prod").failed(1);
-    has(&skipped, &["reached no agent: 1 without the capability"]);
+    assert_contains(&skipped, &["reached no agent: 1 without the capability"]);
     let selected = line(&node, "agents restart -l env=prod --include-offline");
-    has(&selected.out, &["lacks_capability"]);
-    has(&selected.failed(1), &["1 of 1 delivery did not succeed"]);
+    assert_contains(&selected.out, &["lacks_capability"]);
+    assert_contains(&selected.failed(1), &["1 of 1 delivery did not succeed"]);
 }
 
 #[test]
 fn a_queued_delivery_can_be_cancelled_and_expires() {
     let node = start(&[]);
-    let agent = arrived(&node, 1, CAPABLE);
+    let agent = connect_agent(&node, 1, CAPABLE);
     let restart = format!("agents restart {}", agent.uid());
     let id = line(&node, &format!("{restart} --no-wait -o name")).ok();
     let output = json(&node, &format!("dispatch show {id}"));
     assert_eq!(output["counts"]["queued"], 1, "{output}");
     let cancelled = line(&node, &format!("dispatch cancel {id}")).ok();
-    has(&cancelled, &["deliveries  1 cancelled\n"]);
+    assert_contains(&cancelled, &["deliveries  1 cancelled\n"]);
     let expired = line(&node, &format!("{restart} --expires-in 1"));
-    has(&expired.out, &["deliveries  1 expired\n"]);
-    has(&expired.failed(1), &["did not succeed"]);
+    assert_contains(&expired.out, &["deliveries  1 expired\n"]);
+    assert_contains(&expired.failed(1), &["did not succeed"]);
 }

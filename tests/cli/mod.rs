@@ -75,7 +75,7 @@ impl Background {
     }
 
     fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("not ended by this test")
+        self.0.as_mut().expect("the result was not taken yet")
     }
 
     /// Returns the exit code if the command has ended.
@@ -92,8 +92,8 @@ impl Background {
 
     /// Waits until the command has ended and returns its result.
     fn wait_for_result(mut self) -> CommandResult {
-        let child = self.0.take().expect("not ended by this test");
-        CommandResult::of(child.wait_with_output().expect("an end"))
+        let child = self.0.take().expect("the result was not taken yet");
+        CommandResult::of(child.wait_with_output().expect("the command ends"))
     }
 }
 
@@ -107,8 +107,8 @@ impl Drop for Background {
     }
 }
 
-/// Returns a command on the machine of a node, which finds the node through its configuration.
-fn typed(node: &Node, words: &[&str]) -> Command {
+/// Returns a command that runs in a node's directory and finds the node through its configuration.
+fn command_for(node: &Node, words: &[&str]) -> Command {
     let mut command = node.ampora();
     command
         .args(["--data-dir", "data", "--set", "admin.listen=127.0.0.1:0"])
@@ -118,24 +118,24 @@ fn typed(node: &Node, words: &[&str]) -> Command {
 
 /// Runs a command and returns its result.
 fn run(node: &Node, words: &[&str]) -> CommandResult {
-    CommandResult::run(typed(node, words))
+    CommandResult::run(command_for(node, words))
 }
 
-/// Like [`run`], for arguments without spaces.
+/// Like [`run`], but splits a command line at whitespace.
 fn line(node: &Node, words: &str) -> CommandResult {
     run(node, &words.split_whitespace().collect::<Vec<_>>())
 }
 
 /// Like [`run`], with text on standard input.
 fn run_with(node: &Node, words: &[&str], input: &str) -> CommandResult {
-    let mut command = typed(node, words);
+    let mut command = command_for(node, words);
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary runs");
     let mut stdin = child.stdin.take().expect("standard input");
     stdin.write_all(input.as_bytes()).expect("a reader");
     drop(stdin);
-    CommandResult::of(child.wait_with_output().expect("an end"))
+    CommandResult::of(child.wait_with_output().expect("the command ends"))
 }
 
 /// Returns the JSON output of a command.
@@ -146,7 +146,7 @@ fn json(node: &Node, words: &str) -> Value {
 
 /// Checks that a text contains all of these parts.
 #[track_caller]
-fn has(text: &str, parts: &[&str]) {
+fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "`{part}` is not in:\n{text}");
     }

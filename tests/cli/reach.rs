@@ -1,6 +1,6 @@
 //! How the command line finds a node and its token, and its errors if it does not.
 
-use super::{CommandResult, has, run};
+use super::{CommandResult, assert_contains, run};
 use crate::support::{ampora, start, start_in};
 
 #[test]
@@ -79,7 +79,7 @@ fn a_stopped_node_is_not_confused_with_another_one() {
     let mut command = ampora(home.path());
     command.args(["status", "--data-dir", &data, "--set", &listen]);
     let printed = CommandResult::run(command).failed(1);
-    has(
+    assert_contains(
         &printed,
         &[&format!("no node runs on {data}\n"), "ampora serve"],
     );
@@ -88,7 +88,7 @@ fn a_stopped_node_is_not_confused_with_another_one() {
 #[test]
 fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     let node = start(&[]);
-    has(&run(&node, &["agents", "list"]).ok(), &["no agents\n"]);
+    assert_contains(&run(&node, &["agents", "list"]).ok(), &["no agents\n"]);
     let elsewhere = tempfile::tempdir().unwrap();
     let command = |words: &[&str], environment: &[(&str, &str)]| {
         let mut command = ampora(elsewhere.path());
@@ -105,16 +105,16 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
         "{without_token}"
     );
     let environment = [("AMPORA_URL", url), ("AMPORA_TOKEN", token)];
-    has(&command(&list, &environment).ok(), &["no agents\n"]);
-    let typed = ["--url", url, "agents", "list", "--token", token];
-    has(&command(&typed, &[]).ok(), &["no agents\n"]);
+    assert_contains(&command(&list, &environment).ok(), &["no agents\n"]);
+    let by_flags = ["--url", url, "agents", "list", "--token", token];
+    assert_contains(&command(&by_flags, &[]).ok(), &["no agents\n"]);
     let proxy = "http://127.0.0.1:1";
     let proxied = [
         ("http_proxy", proxy),
         ("HTTP_PROXY", proxy),
         ("ALL_PROXY", proxy),
     ];
-    has(&command(&typed, &proxied).ok(), &["no agents\n"]);
+    assert_contains(&command(&by_flags, &proxied).ok(), &["no agents\n"]);
     let wrong = ["--url", url, "--token", "amp_wrong", "agents", "list"];
     let refused = command(&wrong, &environment).failed(1);
     assert!(
@@ -131,13 +131,13 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     )
     .unwrap();
     let by_file = ["agents", "list", "--config", "node.yaml"];
-    has(&command(&by_file, &[]).ok(), &["no agents\n"]);
-    has(
+    assert_contains(&command(&by_file, &[]).ok(), &["no agents\n"]);
+    assert_contains(
         &command(&list, &[("AMPORA_CONFIG", "node.yaml")]).ok(),
         &["no agents\n"],
     );
     let by_dir = ["agents", "list", "--data-dir", &data];
-    has(&command(&by_dir, &[]).ok(), &["no agents\n"]);
+    assert_contains(&command(&by_dir, &[]).ok(), &["no agents\n"]);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn the_status_and_cluster_commands_describe_the_node() {
 #[test]
 fn a_closed_output_is_not_an_error() {
     let node = start(&[]);
-    let mut command = super::typed(&node, &["cluster", "status", "-o", "json"]);
+    let mut command = super::command_for(&node, &["cluster", "status", "-o", "json"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     command.stdout(writer);

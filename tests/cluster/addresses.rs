@@ -10,52 +10,52 @@ fn listen_at_new_address(slot: u64) -> String {
 }
 
 /// Starts stopped nodes in another subnet, with the new address of node 1 as `cluster.join`.
-fn move_nodes(all: &mut Cluster, subnet: u8, slots: &[u64]) {
+fn move_nodes(cluster: &mut Cluster, subnet: u8, slots: &[u64]) {
     let free = TcpListener::bind(format!("127.0.{subnet}.1:0")).and_then(|free| free.local_addr());
     let first = free.expect("a free port");
     let join = format!("cluster.join={first}");
     for &slot in slots {
         let port = if slot == 1 { first.port() } else { 0 };
         let listen = format!("peer.listen=127.0.{subnet}.{slot}:{port}");
-        all.args_with(slot, &["--set", &listen, "--set", &join]);
+        cluster.args_with(slot, &["--set", &listen, "--set", &join]);
     }
-    all.start_together(slots);
+    cluster.start_together(slots);
 }
 
 #[test]
 fn two_nodes_with_new_addresses_find_the_third_and_each_other() {
-    let mut all = Cluster::of_three();
-    all.put(1, "before");
+    let mut cluster = Cluster::of_three();
+    cluster.put_group(1, "before");
     for slot in [1, 2, 3] {
-        all.kill(slot);
+        cluster.kill(slot);
     }
     for slot in [2, 3] {
-        all.args_with(slot, &["--set", &listen_at_new_address(slot)]);
+        cluster.args_with(slot, &["--set", &listen_at_new_address(slot)]);
     }
-    all.start_together(&[1, 2, 3]);
-    all.three_voters(1);
-    all.put(2, "after");
-    all.kill(1);
-    all.put(3, "without-the-first");
+    cluster.start_together(&[1, 2, 3]);
+    cluster.wait_for_three_voters(1);
+    cluster.put_group(2, "after");
+    cluster.kill(1);
+    cluster.put_group(3, "without-the-first");
 }
 
 #[test]
 fn three_nodes_with_new_addresses_find_each_other_by_one_configured_address() {
-    let mut all = Cluster::of_three();
-    all.put(1, "before");
+    let mut cluster = Cluster::of_three();
+    cluster.put_group(1, "before");
     for slot in [1, 2, 3] {
-        all.kill(slot);
+        cluster.kill(slot);
     }
-    move_nodes(&mut all, 1, &[1, 2, 3]);
-    all.three_voters(1);
-    all.put(2, "after");
+    move_nodes(&mut cluster, 1, &[1, 2, 3]);
+    cluster.wait_for_three_voters(1);
+    cluster.put_group(2, "after");
 
     // Node 3 is down while the others move again. The leader can reach node 3, which knows only their old addresses.
     for slot in [1, 2, 3] {
-        all.kill(slot);
+        cluster.kill(slot);
     }
-    move_nodes(&mut all, 2, &[1, 2]);
-    all.put(2, "moved-again");
-    all.start_again(3);
-    all.put(3, "through-the-third");
+    move_nodes(&mut cluster, 2, &[1, 2]);
+    cluster.put_group(2, "moved-again");
+    cluster.start_again(3);
+    cluster.put_group(3, "through-the-third");
 }

@@ -3,19 +3,19 @@
 use serde_json::json;
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// The leader accepts a restart and crashes. The owner of the agent still delivers the restart once.
 #[test]
 fn a_restart_survives_the_leader_that_accepted_it() {
-    let mut all = Cluster::of_three();
-    let leader = all.leader(1);
-    let owner = all.other(leader);
-    let mut agent = Agent::connected("told", all.node(owner).opamp_addr);
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader(1);
+    let owner = cluster.other_node(leader);
+    let mut agent = Agent::connected("told", cluster.node(owner).opamp_addr);
     agent.hello();
     let path = format!("/agents/{}", agent.uid);
-    all.until(owner, &path, "the agent is served", |view| {
+    cluster.until(owner, &path, "the agent is served", |view| {
         let capabilities = view["capabilities"].as_array()?;
         let can_restart = capabilities
             .iter()
@@ -23,20 +23,20 @@ fn a_restart_survives_the_leader_that_accepted_it() {
         (can_restart && view["owner_node"] == owner).then_some(())
     });
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
-    let (status, accepted) = all.change(owner, reqwest::Method::POST, "/dispatches", &body);
-    all.kill(leader);
+    let (status, accepted) = cluster.change(owner, reqwest::Method::POST, "/dispatches", &body);
+    cluster.kill(leader);
     assert_eq!(status, 202, "{accepted}");
-    eventually("the restart", 2 * SOON, || {
+    eventually("the restart", 2 * TIMEOUT, || {
         agent.listen();
         (agent.restarts > 0).then_some(())
     });
     // the agent connects again, as after a restart
-    agent.connect(all.node(owner).opamp_addr);
+    agent.connect(cluster.node(owner).opamp_addr);
     agent.hello();
     let id = accepted["id"].as_str().expect("an id");
     let dispatch = format!("/dispatches/{id}");
-    all.until_within(
-        2 * SOON,
+    cluster.until_within(
+        2 * TIMEOUT,
         owner,
         &dispatch,
         "the dispatch is finished",

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// Sends WebSocket pings frequently, so that nodes soon know which agents are connected.
@@ -14,24 +14,24 @@ const EXTRA_HEARTBEATS: usize = 20;
 
 #[test]
 fn two_agents_with_one_uid_receive_different_uids() {
-    let all = Cluster::three_with(&SETTINGS);
-    let mut first = Agent::connected("first", all.node(1).opamp_addr);
+    let cluster = Cluster::three_with(&SETTINGS);
+    let mut first = Agent::connected("first", cluster.node(1).opamp_addr);
     let uid = first.uid;
     first.hello();
-    let owned = |slot: u64, agent: &Agent| {
+    let owner_of = |slot: u64, agent: &Agent| {
         let path = format!("/agents/{}", agent.uid);
-        let (_, view) = all.try_request(slot, reqwest::Method::GET, &path, None);
+        let (_, view) = cluster.try_request(slot, reqwest::Method::GET, &path, None);
         view["owner_node"].as_u64()
     };
-    eventually("the first agent is served", SOON, || {
+    eventually("the first agent is served", TIMEOUT, || {
         first.listen();
-        (owned(1, &first) == Some(1)).then_some(())
+        (owner_of(1, &first) == Some(1)).then_some(())
     });
-    let mut second = Agent::connected("second", all.node(2).opamp_addr);
+    let mut second = Agent::connected("second", cluster.node(2).opamp_addr);
     second.uid = uid;
     second.hello();
     // two changes of the connection within a minute distinguish two agents from one that reconnects
-    eventually("the agents are distinguished", SOON, || {
+    eventually("the agents are distinguished", TIMEOUT, || {
         for agent in [&mut first, &mut second] {
             agent.send_heartbeat();
             agent.listen();
@@ -41,7 +41,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     for agent in [&mut first, &mut second] {
         agent.hello();
     }
-    all.until(3, "/agents", "each agent is served by its node", |view| {
+    cluster.until(3, "/agents", "each agent is served by its node", |view| {
         // an agent that does not answer pings is disconnected
         first.listen();
         second.listen();

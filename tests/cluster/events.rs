@@ -8,10 +8,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::{Node, eventually};
 
-/// A wait fails after this many comments, which a node sends after 15 s without events.
+/// Number of keep-alive comments after which a wait fails. A node sends one after 15 s without events.
 const COMMENTS_MAX: usize = 6;
 
 /// A client of `GET /events`. It uses HTTP/1.0, so that the body is not chunked.
@@ -24,7 +24,7 @@ impl Events {
     pub(crate) fn open(node: &Node, token: &str, kinds: &str, last_id: &str) -> Self {
         let address = node.admin_url.trim_start_matches("http://");
         let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(4 * SOON)).unwrap();
+        socket.set_read_timeout(Some(4 * TIMEOUT)).unwrap();
         let headers =
             format!("host: {address}\r\nauthorization: Bearer {token}\r\nlast-event-id: {last_id}");
         write!(
@@ -62,7 +62,9 @@ impl Events {
         None
     }
 
-    /// Reads until each expected event has come, given as its kind and fields of its object. A resync is a failure.
+    /// Reads until all expected events have arrived, and panics on a `resync` event.
+    ///
+    /// Each expected event is a kind and some fields that its object must have.
     pub(crate) fn expect(&mut self, expected: &[(&str, Value)]) {
         let mut missing = expected.to_vec();
         while !missing.is_empty() {
@@ -98,15 +100,15 @@ impl Events {
 }
 
 /// Creates a viewer token that these nodes know. Returns its secret and its path.
-fn viewer(all: &Cluster, slots: &[u64]) -> (String, String) {
-    let (_, token) = all.change(
+fn viewer(cluster: &Cluster, slots: &[u64]) -> (String, String) {
+    let (_, token) = cluster.change(
         1,
         Method::POST,
         "/tokens",
         &json!({"name": "watcher", "role": "viewer"}),
     );
     for slot in slots {
-        all.until(*slot, "/tokens", "the token is known", |list| {
+        cluster.until(*slot, "/tokens", "the token is known", |list| {
             list.to_string().contains("watcher").then_some(())
         });
     }
@@ -120,12 +122,12 @@ fn viewer(all: &Cluster, slots: &[u64]) -> (String, String) {
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     // With short batches, a node often publishes the new leader before it applies an entry of the new term.
-    let mut all = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
-    let (token, token_path) = viewer(&all, &[1, 2, 3]);
-    let leader = all.leader(1);
-    let other = all.other(leader);
-    let mut events = Events::open(all.node(leader), &token, "", "");
-    let mut agent = Agent::connected("watched", all.node(other).opamp_addr);
+    let mut cluster = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
+    let (token, token_path) = viewer(&cluster, &[1, 2, 3]);
+    let leader = cluster.leader(1);
+    let other = cluster.other_node(leader);
+    let mut events = Events::open(cluster.node(leader), &token, "", "");
+    let mut agent = Agent::connected("watched", cluster.node(other).opamp_addr);
     agent.hello();
     let row = json!({"instance_uid": agent.uid});
     events.expect(&[("agent.connected", row.clone())]);
@@ -138,28 +140,30 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
         .unwrap()
         .parse::<u64>()
         .unwrap();
-    all.kill(leader);
-    all.write_until(other, "missed", 3 * SOON);
+    cluster.kill(leader);
+    cluster.write_until(other, "missed", 3 * TIMEOUT);
     drop(agent);
-    let mut events = Events::open(all.node(other), &token, "", &events.last_id);
+    let mut events = Events::open(cluster.node(other), &token, "", &events.last_id);
     let mut expected = vec![
         ("group.changed", json!({"name": "missed"})),
         ("agent.disconnected", row),
         ("node.changed", json!({"id": leader, "live": false})),
     ];
-    if all.get(other, "/cluster")["term"] != known_term {
+    if cluster.get(other, "/cluster")["term"] != known_term {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);
-    let summary = all.get(other, "/summary");
+    let summary = cluster.get(other, "/summary");
     assert!(
         summary["attention"].to_string().contains("node_down"),
         "{summary}"
     );
 
-    eventually("the token is revoked", SOON, || {
+    eventually("the token is revoked", TIMEOUT, || {
         matches!(
-            all.try_request(other, Method::DELETE, &token_path, None).0,
+            cluster
+                .try_request(other, Method::DELETE, &token_path, None)
+                .0,
             204 | 404
         )
         .then_some(())
@@ -169,20 +173,20 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
 
 #[test]
 fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
-    let all = Cluster::three_with(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
-    let mut agent = Agent::connected("quiet", all.node(2).opamp_addr);
+    let cluster = Cluster::three_with(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
+    let mut agent = Agent::connected("quiet", cluster.node(2).opamp_addr);
     agent.hello();
     for _ in 0..3 {
         agent.send_heartbeat();
     }
-    for (state, beats) in [("disconnected", false), ("connected", true)] {
+    for (state, sends_heartbeats) in [("disconnected", false), ("connected", true)] {
         for slot in [1, 2, 3] {
-            all.until(
+            cluster.until(
                 slot,
                 &format!("/agents?filter=state%3D{state}"),
                 state,
                 |list| {
-                    if beats {
+                    if sends_heartbeats {
                         agent.send_heartbeat()
                     } else {
                         agent.listen()
@@ -197,26 +201,26 @@ fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
 
 #[test]
 fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
-    let mut all = Cluster::of_one();
-    let (token, _) = viewer(&all, &[1]);
-    let mut events = Events::open(all.node(1), &token, "group.*", "");
-    drop(Events::open(all.node(1), &token, "", ""));
-    all.put(1, "first");
+    let mut cluster = Cluster::of_one();
+    let (token, _) = viewer(&cluster, &[1]);
+    let mut events = Events::open(cluster.node(1), &token, "group.*", "");
+    drop(Events::open(cluster.node(1), &token, "", ""));
+    cluster.put_group(1, "first");
     events.expect(&[("group.changed", json!({"name": "first"}))]);
-    eventually("the closed stream is released", SOON, || {
-        (all.metric(1, "ampora_live_bus_subscribers") == 1.0).then_some(())
+    eventually("the closed stream is released", TIMEOUT, || {
+        (cluster.metric(1, "ampora_live_bus_subscribers") == 1.0).then_some(())
     });
     let delivered =
         "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
-    assert!(all.metric(1, delivered) >= 1.0);
-    assert_eq!(all.get(1, "/summary")["trend"][0]["healthy"], 0);
+    assert!(cluster.metric(1, delivered) >= 1.0);
+    assert_eq!(cluster.get(1, "/summary")["trend"][0]["healthy"], 0);
 
     let last_id = events.last_id.clone();
-    all.put(1, "second");
-    all.stop(1);
+    cluster.put_group(1, "second");
+    cluster.stop(1);
     events.expect_end();
-    all.start_again(1);
-    let batch = Events::open(all.node(1), &token, "group.*", &last_id)
+    cluster.start_again(1);
+    let batch = Events::open(cluster.node(1), &token, "group.*", &last_id)
         .batch("any event")
         .unwrap();
     // The node has the change as an event only if it was still replaying its log when it began to publish.

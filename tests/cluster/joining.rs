@@ -12,7 +12,7 @@ use ampora::simulate::{
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// The log keeps about this number of entries. It is purged in steps of 512.
@@ -30,7 +30,7 @@ const AGENTS: usize = 200;
 /// Continuous changes by operators.
 #[derive(Default)]
 struct Writes {
-    over: AtomicBool,
+    stop: AtomicBool,
     done: AtomicU64,
 }
 
@@ -56,7 +56,7 @@ impl Writes {
             view["term"].as_u64().expect("a number")
         };
         let (mut number, mut known_term, mut refused) = (0, term(), None);
-        while !self.over.load(Ordering::Relaxed) {
+        while !self.stop.load(Ordering::Relaxed) {
             let group = number % GROUPS;
             let body = json!({"selector": format!("load={number}")});
             let request = client.put(format!("{url}/api/v1/groups/load-{writer}-{group}"));
@@ -119,19 +119,22 @@ fn assert_undisturbed(summary: &SimulationSummary) {
 fn wait_for_more_writes(writes: &Writes, count: u64) {
     let goal = writes.done.load(Ordering::Relaxed) + count;
     let what = "more writes";
-    eventually(what, 4 * SOON, || {
-        (writes.done.load(Ordering::Relaxed) >= goal || writes.over.load(Ordering::Relaxed))
+    eventually(what, 4 * TIMEOUT, || {
+        (writes.done.load(Ordering::Relaxed) >= goal || writes.stop.load(Ordering::Relaxed))
             .then_some(())
     });
 }
 
 #[test]
 fn nodes_join_by_a_snapshot_while_clients_are_active() {
-    let mut all = Cluster::one_with(&SETTINGS);
+    let mut cluster = Cluster::one_with(&SETTINGS);
     let runtime = Runtime::new().expect("a runtime");
-    let crowd = start_agents(&runtime, all.node(1).opamp_addr);
+    let crowd = start_agents(&runtime, cluster.node(1).opamp_addr);
     let writes = Writes::default();
-    let (url, token) = (all.node(1).admin_url.clone(), all.node(1).token.clone());
+    let (url, token) = (
+        cluster.node(1).admin_url.clone(),
+        cluster.node(1).token.clone(),
+    );
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {
@@ -139,31 +142,31 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
                 scope.spawn(move || writes.write(url, token, writer))
             })
             .collect();
-        let over = StopOnDrop(&writes);
+        let guard = StopOnDrop(&writes);
         wait_for_more_writes(&writes, WRITES);
-        all.join_two();
+        cluster.join_two();
         wait_for_more_writes(&writes, WRITES / 10);
-        drop(over);
+        drop(guard);
         for writer in writers {
             writer.join().expect("every write was made");
         }
     });
     for slot in [2, 3] {
-        eventually("the node has received a snapshot", SOON, || {
-            let log = all.node(slot).log();
+        eventually("the node has received a snapshot", TIMEOUT, || {
+            let log = cluster.node(slot).log();
             log.contains("a snapshot was installed").then_some(())
         });
     }
     assert_undisturbed(&crowd.summary());
-    let last = all.get(1, "/cluster?consistent=true")["applied_index"].clone();
+    let last = cluster.get(1, "/cluster?consistent=true")["applied_index"].clone();
     let last = last.as_u64().expect("an index");
-    let groups = all.get(1, "/groups?limit=1000")["items"].clone();
+    let groups = cluster.get(1, "/groups?limit=1000")["items"].clone();
     for slot in [2, 3] {
-        all.until(slot, "/cluster", "the node has everything", |view| {
+        cluster.until(slot, "/cluster", "the node has everything", |view| {
             (view["applied_index"].as_u64()? >= last).then_some(())
         });
-        assert_eq!(all.get(slot, "/groups?limit=1000")["items"], groups);
-        let agents = &all.get(slot, "/agents?limit=1000")["items"];
+        assert_eq!(cluster.get(slot, "/groups?limit=1000")["items"], groups);
+        let agents = &cluster.get(slot, "/agents?limit=1000")["items"];
         assert_eq!(agents.as_array().map(Vec::len), Some(AGENTS));
     }
     assert_undisturbed(&runtime.block_on(crowd.stop()));
@@ -174,6 +177,6 @@ struct StopOnDrop<'a>(&'a Writes);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.over.store(true, Ordering::Relaxed);
+        self.0.stop.store(true, Ordering::Relaxed);
     }
 }

@@ -39,34 +39,34 @@ impl Cluster {
 
 #[test]
 fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
-    let mut all = Cluster::of_three();
-    let leader = all.leader(1);
-    let demoted = all.other(leader);
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader(1);
+    let demoted = cluster.other_node(leader);
     // sent to the node itself, twice with the same key
     for _ in 0..2 {
-        let members = all.request_role(demoted, demoted, "learner", "once");
+        let members = cluster.request_role(demoted, demoted, "learner", "once");
         assert_eq!(members["learners"], json!([demoted]));
     }
-    let term = all.get(leader, "/cluster")["term"].clone();
-    all.kill(leader);
-    all.start_again(leader);
-    all.until(leader, "/cluster", "a new leader", |view| {
+    let term = cluster.get(leader, "/cluster")["term"].clone();
+    cluster.kill(leader);
+    cluster.start_again(leader);
+    cluster.until(leader, "/cluster", "a new leader", |view| {
         (view["quorum"] == true && view["term"] != term).then_some(())
     });
     // the demoted node is more up to date than the new one and precedes it in every order, so only the hold prevents
     // its promotion
-    let token = all.token(leader, &json!({}));
-    all.start(4, &["--set", &format!("cluster.join={token}")]);
-    all.until(leader, "/cluster", "the new node is a voter", |view| {
+    let token = cluster.join_token(leader, &json!({}));
+    cluster.start(4, &["--set", &format!("cluster.join={token}")]);
+    cluster.until(leader, "/cluster", "the new node is a voter", |view| {
         (roles(view).get(&4)?.0 == "voter").then_some(())
     });
-    assert_eq!(all.role_of(leader, demoted), "learner");
-    let view = all.get(demoted, "/cluster");
+    assert_eq!(cluster.role_of(leader, demoted), "learner");
+    let view = cluster.get(demoted, "/cluster");
     let nodes = view["nodes"].as_array().expect("nodes");
     let held = nodes.iter().filter(|node| node["held"] == true);
     assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
 
-    let records = all.audit_records(leader, "node.demote");
+    let records = cluster.audit_records(leader, "node.demote");
     assert_eq!(records.len(), 1, "{records:?}");
     assert_eq!(records[0]["target"], demoted.to_string());
     assert_eq!(
@@ -84,7 +84,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
             .is_some_and(|id| !id.is_empty())
     );
     let body = json!({"node_id": leader, "role": "learner"});
-    let (status, reused) = all.keyed(
+    let (status, reused) = cluster.keyed(
         demoted,
         Method::POST,
         "/cluster/members",
@@ -97,7 +97,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     );
     // there are three voters, so the node becomes a voter again as soon as there is a vacancy
     let body = json!({"node_id": demoted, "role": "voter"});
-    let (status, accepted) = all.keyed(
+    let (status, accepted) = cluster.keyed(
         leader,
         Method::POST,
         "/cluster/members",
@@ -105,20 +105,20 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
         "back",
     );
     assert_eq!(status, 202, "{accepted}");
-    all.run(leader, &["cluster", "remove", "4"]);
-    all.until(leader, "/cluster", "the node is a voter again", |view| {
+    cluster.run(leader, &["cluster", "remove", "4"]);
+    cluster.until(leader, "/cluster", "the node is a voter again", |view| {
         (roles(view).get(&demoted)?.0 == "voter").then_some(())
     });
-    assert_eq!(all.audit_records(leader, "node.promote").len(), 1);
+    assert_eq!(cluster.audit_records(leader, "node.promote").len(), 1);
 }
 
 #[test]
 fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
-    let mut all = Cluster::of_three();
-    let leader = all.leader(1);
-    let other = all.other(leader);
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader(1);
+    let other = cluster.other_node(leader);
     for slot in [1, 2, 3] {
-        all.until(slot, "/cluster", "the lag of all nodes", |view| {
+        cluster.until(slot, "/cluster", "the lag of all nodes", |view| {
             let nodes = view["nodes"].as_array()?;
             let known = nodes.iter().filter(|node| node["lag"].is_u64());
             (known.count() == 3).then_some(())
@@ -128,21 +128,21 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     let body = json!({"node_id": other});
     for _ in 0..2 {
         let (status, transfer) =
-            all.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
+            cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
         assert_eq!(status, 200, "{transfer}");
-        all.wait_for_leader(other, other);
+        cluster.wait_for_leader(other, other);
     }
-    let (status, back) = all.post(other, "/cluster/leader", &json!({"node_id": leader}));
+    let (status, back) = cluster.post(other, "/cluster/leader", &json!({"node_id": leader}));
     assert_eq!(status, 200, "{back}");
-    all.wait_for_leader(leader, leader);
-    all.wait_for_leader(other, leader);
+    cluster.wait_for_leader(leader, leader);
+    cluster.wait_for_leader(other, leader);
     // a key belongs to the token that sent it
-    let (_, late) = all.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
+    let (_, late) = cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
     assert_eq!(
         late["leader_id"], leader,
         "a late repetition changes nothing"
     );
-    assert_eq!(all.audit_records(leader, "leader.transfer").len(), 2);
+    assert_eq!(cluster.audit_records(leader, "leader.transfer").len(), 2);
 
     let gone = [1, 2, 3]
         .into_iter()
@@ -150,18 +150,22 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     let gone = gone.expect("three nodes");
     for _ in 0..2 {
         let path = format!("/cluster/members/{gone}");
-        let (status, members) = all.keyed(other, Method::DELETE, &path, None, "gone");
+        let (status, members) = cluster.keyed(other, Method::DELETE, &path, None, "gone");
         assert_eq!(status, 200, "{members}");
         assert_eq!(members["learners"], json!([]), "{members}");
     }
-    let (status, log) = all.ended(gone);
+    let (status, log) = cluster.wait_for_exit(gone);
     assert_eq!(status.code(), Some(1), "{log}");
     for (action, count) in [("node.remove", 1), ("node.demote", 1), ("node.join", 2)] {
-        assert_eq!(all.audit_records(other, action).len(), count, "{action}");
+        assert_eq!(
+            cluster.audit_records(other, action).len(),
+            count,
+            "{action}"
+        );
     }
     for _ in 0..2 {
         let body = json!({});
-        let (status, level) = all.keyed(
+        let (status, level) = cluster.keyed(
             leader,
             Method::POST,
             "/cluster/feature-level",
@@ -171,52 +175,52 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
         assert_eq!(status, 200, "{level}");
     }
     // the level was raised when the cluster was founded, so nothing changes
-    assert_eq!(all.audit_records(leader, "feature_level.set").len(), 0);
-    let verified = all.run(leader, &["audit", "verify"]);
+    assert_eq!(cluster.audit_records(leader, "feature_level.set").len(), 0);
+    let verified = cluster.run(leader, &["audit", "verify"]);
     assert!(verified.contains("chain    intact"), "{verified}");
 }
 
 #[test]
 fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
-    let mut all = Cluster::of_one();
-    let refused = |all: &Cluster, args: &[&str], why: &str| {
-        let printed = all.fails(1, &[&["cluster"], args].concat());
+    let mut cluster = Cluster::of_one();
+    let refused = |cluster: &Cluster, args: &[&str], why: &str| {
+        let printed = cluster.run_failing(1, &[&["cluster"], args].concat());
         assert!(printed.contains(why), "{args:?}: {printed}");
     };
     let only_voter = "node 1 is the only voter: a cluster needs at least one";
-    refused(&all, &["demote", "1"], only_voter);
-    refused(&all, &["remove", "1"], only_voter);
+    refused(&cluster, &["demote", "1"], only_voter);
+    refused(&cluster, &["remove", "1"], only_voter);
     refused(
-        &all,
+        &cluster,
         &["transfer-leader"],
         "1 voter, 1 live: no other node could lead",
     );
-    for command in ["demote", "promote", "remove", "transfer-leader"] {
-        refused(&all, &[command, "9"], "no node 9 belongs to this cluster");
+    for verb in ["demote", "promote", "remove", "transfer-leader"] {
+        refused(&cluster, &[verb, "9"], "no node 9 belongs to this cluster");
     }
-    let token = all.token(1, &json!({"uses": 2}));
+    let token = cluster.join_token(1, &json!({"uses": 2}));
     let join = format!("cluster.join={token}");
-    all.start(2, &["--set", &join]);
+    cluster.start(2, &["--set", &join]);
     refused(
-        &all,
+        &cluster,
         &["promote", "2"],
         "2 voters survive the loss of 0, as 1 do",
     );
     refused(
-        &all,
+        &cluster,
         &["transfer-leader", "2"],
         "1 voter, 1 live; node 2 does not vote: only a live voter can lead",
     );
-    all.start(3, &["--set", &join]);
-    all.three_voters(1);
-    all.kill(3);
-    all.until(1, "/cluster", "node 3 has expired", |view| {
+    cluster.start(3, &["--set", &join]);
+    cluster.wait_for_three_voters(1);
+    cluster.kill(3);
+    cluster.until(1, "/cluster", "node 3 has expired", |view| {
         (!roles(view).get(&3)?.1).then_some(())
     });
     let no_quorum =
         "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
-    refused(&all, &["demote", "2"], no_quorum);
-    let (status, printed) = all.post(
+    refused(&cluster, &["demote", "2"], no_quorum);
+    let (status, printed) = cluster.post(
         1,
         "/cluster/members",
         &json!({"node_id": 2, "role": "learner"}),
@@ -227,12 +231,12 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     );
     assert_eq!(printed["detail"], no_quorum);
     refused(
-        &all,
+        &cluster,
         &["remove", "2"],
         "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2",
     );
     refused(
-        &all,
+        &cluster,
         &["transfer-leader", "3"],
         "3 voters, 2 live; node 3 is not live: only a live voter can lead",
     );
@@ -243,10 +247,10 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         "node.remove",
         "leader.transfer",
     ] {
-        assert_eq!(all.audit_records(1, action).len(), 0, "{action}");
+        assert_eq!(cluster.audit_records(1, action).len(), 0, "{action}");
     }
     // the dead node can be removed
-    all.run(1, &["cluster", "remove", "3"]);
-    let (status, printed) = all.try_request(2, Method::DELETE, "/cluster/members/3", None);
+    cluster.run(1, &["cluster", "remove", "3"]);
+    let (status, printed) = cluster.try_request(2, Method::DELETE, "/cluster/members/3", None);
     assert_eq!((status, &printed["code"]), (404, &json!("node_not_found")));
 }

@@ -32,132 +32,133 @@ const DEAD_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
 fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
-    let mut all = Cluster::of_three();
+    let mut cluster = Cluster::of_three();
     for slot in [1, 2, 3] {
         let group = format!("by-{slot}");
-        all.put(slot, &group);
-        let here = all.get(slot, &format!("/groups/{group}"));
+        cluster.put_group(slot, &group);
+        let here = cluster.get(slot, &format!("/groups/{group}"));
         assert_eq!(here["name"], group, "a node can read its own write");
     }
     for slot in [1, 2, 3] {
-        all.until(slot, "/groups", "every node has every write", |groups| {
+        cluster.until(slot, "/groups", "every node has every write", |groups| {
             (groups["items"].as_array()?.len() == 3).then_some(())
         });
     }
-    a_killed_leader_is_replaced(&mut all);
-    a_stopped_leader_is_replaced(&mut all);
-    voters_can_be_demoted_and_promoted(&all);
-    a_removed_node_reports_its_removal(&mut all);
+    a_killed_leader_is_replaced(&mut cluster);
+    a_stopped_leader_is_replaced(&mut cluster);
+    voters_can_be_demoted_and_promoted(&cluster);
+    a_removed_node_reports_its_removal(&mut cluster);
 }
 
-fn a_killed_leader_is_replaced(all: &mut Cluster) {
-    let leader = all.leader(1);
-    let other = all.other(leader);
-    all.kill(leader);
-    all.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
+fn a_killed_leader_is_replaced(cluster: &mut Cluster) {
+    let leader = cluster.leader(1);
+    let other = cluster.other_node(leader);
+    cluster.kill(leader);
+    cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
     // the same flags, although the join token was used up long ago
-    all.start_again(leader);
-    all.until(
+    cluster.start_again(leader);
+    cluster.until(
         leader,
         "/groups/after-kill",
         "the node has the missed change",
         |group| group["name"].as_str().map(drop),
     );
-    all.three_voters(leader);
+    cluster.wait_for_three_voters(leader);
 }
 
-fn a_stopped_leader_is_replaced(all: &mut Cluster) {
-    let leader = all.leader(1);
-    let other = all.other(leader);
-    all.stop(leader);
-    all.write_until(other, "after-stop", NEXT_WRITE_WITHIN);
-    all.start_again(leader);
-    all.three_voters(other);
+fn a_stopped_leader_is_replaced(cluster: &mut Cluster) {
+    let leader = cluster.leader(1);
+    let other = cluster.other_node(leader);
+    cluster.stop(leader);
+    cluster.write_until(other, "after-stop", NEXT_WRITE_WITHIN);
+    cluster.start_again(leader);
+    cluster.wait_for_three_voters(other);
 }
 
-fn voters_can_be_demoted_and_promoted(all: &Cluster) {
-    let leader = all.leader(1);
-    let other = all.other(leader);
-    let printed = all.run(leader, &["cluster", "demote", &other.to_string()]);
+fn voters_can_be_demoted_and_promoted(cluster: &Cluster) {
+    let leader = cluster.leader(1);
+    let other = cluster.other_node(leader);
+    let printed = cluster.run(leader, &["cluster", "demote", &other.to_string()]);
     assert!(printed.contains(&format!("learners  {other}")), "{printed}");
-    all.until(leader, "/cluster", "the node is a learner", |view| {
+    cluster.until(leader, "/cluster", "the node is a learner", |view| {
         (roles(view).get(&other)?.0 == "learner").then_some(())
     });
-    let printed = all.run(leader, &["cluster", "promote", &other.to_string()]);
+    let printed = cluster.run(leader, &["cluster", "promote", &other.to_string()]);
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
-    let printed = all.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
+    let printed = cluster.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
     assert_eq!(printed, format!("node {other} leads\n"));
-    all.until(leader, "/cluster", "the other node leads", |view| {
+    cluster.until(leader, "/cluster", "the other node leads", |view| {
         (view["leader_id"] == other).then_some(())
     });
 }
 
-fn a_removed_node_reports_its_removal(all: &mut Cluster) {
-    let leader = all.leader(1);
-    let gone = all.other(leader);
-    let printed = all.run(leader, &["cluster", "remove", &gone.to_string()]);
+fn a_removed_node_reports_its_removal(cluster: &mut Cluster) {
+    let leader = cluster.leader(1);
+    let gone = cluster.other_node(leader);
+    let printed = cluster.run(leader, &["cluster", "remove", &gone.to_string()]);
     assert!(printed.contains("learners  -"), "{printed}");
-    let (status, log) = all.ended(gone);
+    let (status, log) = cluster.wait_for_exit(gone);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("was removed from its cluster"), "{log}");
-    let (status, printed) = all.refused(gone, &[]);
+    let (status, printed) = cluster.start_failing(gone, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("was removed from its cluster"),
         "{printed}"
     );
-    all.until(leader, "/cluster", "two nodes are left", |view| {
+    cluster.until(leader, "/cluster", "two nodes are left", |view| {
         (roles(view).len() == 2).then_some(())
     });
     let (status, response) =
-        all.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
+        cluster.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
     assert_eq!((status, &response["code"]), (404, &json!("node_not_found")));
 }
 
 #[test]
 fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
-    let mut all = Cluster::of_three();
-    all.put(1, "before");
+    let mut cluster = Cluster::of_three();
+    cluster.put_group(1, "before");
     // from here on, only two of three voters are live
-    all.kill(3);
-    all.until(1, "/cluster", "node 3 has expired", |view| {
+    cluster.kill(3);
+    cluster.until(1, "/cluster", "node 3 has expired", |view| {
         (!roles(view).get(&3)?.1).then_some(())
     });
-    let refused = all.fails(1, &["cluster", "remove", "2"]);
+    let refused = cluster.run_failing(1, &["cluster", "remove", "2"]);
     assert!(
         refused.contains("leaves 2 voters of which 1 is live: quorum needs 2"),
         "{refused}"
     );
-    all.kill(2);
-    all.until(1, "/cluster", "the quorum is lost", |view| {
+    cluster.kill(2);
+    cluster.until(1, "/cluster", "the quorum is lost", |view| {
         (view["quorum"] == false).then_some(())
     });
-    let view = all.run(1, &["cluster", "status"]);
+    let view = cluster.run(1, &["cluster", "status"]);
     assert!(view.contains("quorum   no"), "{view}");
-    assert_eq!(all.get(1, "/groups/before")["name"], "before");
+    assert_eq!(cluster.get(1, "/groups/before")["name"], "before");
     let body = json!({"selector": "a=b"});
-    let (status, response) = all.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
+    let (status, response) =
+        cluster.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
     assert!(matches!(status, 503 | 504), "{response}");
     let quorum_message = "1 of 3 voters is in reach, 2 are needed";
     crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
         let put = reqwest::Method::PUT;
-        let (_, response) = all.try_request(1, put, "/groups/never", Some(&body));
+        let (_, response) = cluster.try_request(1, put, "/groups/never", Some(&body));
         (response["detail"] == quorum_message).then_some(())
     });
-    let view = all.run(1, &["status"]);
+    let view = cluster.run(1, &["status"]);
     assert!(view.contains("nodes      1 of 3 live"), "{view}");
     assert!(view.contains("none: 1 of 3 voters answers"), "{view}");
     crate::support::eventually("a log line for each outage", DEAD_WITHIN, || {
-        let log = all.node(1).log();
+        let log = cluster.node(1).log();
         let outages = log.matches("has not answered for").count();
         assert!(outages <= 2 && !log.contains("openraft"), "{log}");
         (outages == 2 && log.contains(quorum_message)).then_some(())
     });
     // a single restarted node waits until another one is available
-    all.start_again(2);
-    all.write_until(1, "afterwards", NEXT_WRITE_WITHIN);
-    all.start_again(3);
-    all.until_within(
+    cluster.start_again(2);
+    cluster.write_until(1, "afterwards", NEXT_WRITE_WITHIN);
+    cluster.start_again(3);
+    cluster.until_within(
         DEAD_WITHIN,
         3,
         "/groups/afterwards",

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// The shortest lease that is reliable on a busy machine, so that the test does not wait long for its end.
@@ -19,26 +19,26 @@ const LEASE_LOST: &str = "cannot renew the liveness lease without a quorum";
 const HEARTBEATS: usize = 5;
 
 /// Returns how often the lease of a node has ended.
-fn lease_losses(all: &Cluster, slot: u64) -> usize {
-    all.node(slot).log().matches(LEASE_LOST).count()
+fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
+    cluster.node(slot).log().matches(LEASE_LOST).count()
 }
 
 /// Waits until a node shows an agent in the expected state.
 fn wait_for_agent(
-    all: &Cluster,
+    cluster: &Cluster,
     slot: u64,
     agent: &Agent,
     what: &str,
     condition: impl Fn(&Value) -> bool,
 ) {
     let path = format!("/agents/{}", agent.uid);
-    all.until(slot, &path, what, |view| condition(view).then_some(()));
+    cluster.until(slot, &path, what, |view| condition(view).then_some(()));
 }
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
-fn wait_for_config(all: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
+fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
     wait_for_agent(
-        all,
+        cluster,
         slot,
         agent,
         "the agent runs the desired configuration",
@@ -54,20 +54,20 @@ fn wait_for_config(all: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &s
 }
 
 /// Connects an agent to a node and waits until it runs the desired configuration.
-fn configured_agent(all: &Cluster, slot: u64, label: &str, hash: &str) -> Agent {
-    let mut agent = Agent::connected(label, all.node(slot).opamp_addr);
+fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Agent {
+    let mut agent = Agent::connected(label, cluster.node(slot).opamp_addr);
     agent.hello();
-    agent.offered(1);
+    agent.wait_for_offers(1);
     agent.apply();
-    wait_for_config(all, slot, &agent, slot, hash);
+    wait_for_config(cluster, slot, &agent, slot, hash);
     agent
 }
 
 /// Waits until the other nodes report a new leader, and returns it.
-fn wait_for_new_leader(all: &Cluster, gone: u64) -> u64 {
-    let other = all.other(gone);
+fn wait_for_new_leader(cluster: &Cluster, gone: u64) -> u64 {
+    let other = cluster.other_node(gone);
     let mut leader = 0;
-    all.until(other, "/cluster", "a new leader", |view| {
+    cluster.until(other, "/cluster", "a new leader", |view| {
         leader = view["leader_id"].as_u64()?;
         (leader != gone && view["quorum"] == true).then_some(())
     });
@@ -75,20 +75,21 @@ fn wait_for_new_leader(all: &Cluster, gone: u64) -> u64 {
 }
 
 /// Checks that a node without a quorum rejects changes with the right error, and still serves reads.
-fn assert_rejects_changes(all: &Cluster, slot: u64) {
+fn assert_rejects_changes(cluster: &Cluster, slot: u64) {
     let body = json!({"selector": "a=b"});
-    eventually("the node knows that it has no quorum", SOON, || {
-        (all.get(slot, "/cluster")["quorum"] == false).then_some(())
+    eventually("the node knows that it has no quorum", TIMEOUT, || {
+        (cluster.get(slot, "/cluster")["quorum"] == false).then_some(())
     });
-    let (status, reply) = all.try_request(slot, Method::PUT, "/groups/never", Some(&body));
+    let (status, reply) = cluster.try_request(slot, Method::PUT, "/groups/never", Some(&body));
     assert_eq!(status, 503, "{reply}");
     assert_eq!(reply["code"], "not_leader", "{reply}");
     assert_eq!(reply["retryable"], true, "{reply}");
     assert_eq!(reply["may_have_taken_effect"], "no", "{reply}");
     let consistent = "/groups?consistent=true";
-    let (status, reply) = all.try_request(slot, Method::GET, consistent, None);
+    let (status, reply) = cluster.try_request(slot, Method::GET, consistent, None);
     assert_eq!(status, 503, "{reply}");
-    let (status, headers, reply) = all.try_request_with_headers(slot, Method::GET, "/groups", None);
+    let (status, headers, reply) =
+        cluster.try_request_with_headers(slot, Method::GET, "/groups", None);
     assert_eq!(status, 200, "{reply}");
     assert_eq!(headers["ampora-stale"], "true", "{headers:?}");
     assert!(headers.contains_key("ampora-leader-contact-ms"));
@@ -96,59 +97,59 @@ fn assert_rejects_changes(all: &Cluster, slot: u64) {
 
 #[test]
 fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
-    let all = Cluster::three_on_a_net(&SETTINGS);
-    let minority = all.leader(1);
-    let before = all.assign(1, "stays", "first: 1\n");
-    let other = all.assign(1, "other", "other: 1\n");
-    all.assign(1, "moves", "first: 1\n");
-    let mut stays = configured_agent(&all, minority, "stays", &before);
-    let mut changes = configured_agent(&all, minority, "stays", &before);
-    let mut moves = Agent::connected("moves", all.node(minority).opamp_addr);
-    moves.hello();
-    moves.offered(1);
-    moves.apply();
-    let before_cut = lease_losses(&all, minority);
+    let cluster = Cluster::three_on_a_net(&SETTINGS);
+    let minority = cluster.leader(1);
+    let before = cluster.assign(1, "stays", "first: 1\n");
+    let other = cluster.assign(1, "other", "other: 1\n");
+    cluster.assign(1, "moves", "first: 1\n");
+    let mut staying = configured_agent(&cluster, minority, "stays", &before);
+    let mut relabeled = configured_agent(&cluster, minority, "stays", &before);
+    let mut moving = Agent::connected("moves", cluster.node(minority).opamp_addr);
+    moving.hello();
+    moving.wait_for_offers(1);
+    moving.apply();
+    let before_cut = lease_losses(&cluster, minority);
 
-    all.net().isolate(minority);
-    let majority = wait_for_new_leader(&all, minority);
-    eventually("the lease of the old leader has ended", SOON, || {
-        (lease_losses(&all, minority) > before_cut).then_some(())
+    cluster.net().isolate(minority);
+    let majority = wait_for_new_leader(&cluster, minority);
+    eventually("the lease of the old leader has ended", TIMEOUT, || {
+        (lease_losses(&cluster, minority) > before_cut).then_some(())
     });
-    assert_rejects_changes(&all, minority);
+    assert_rejects_changes(&cluster, minority);
     let (status, _, reply) =
-        all.try_request_with_headers(majority, Method::GET, "/groups/never", None);
+        cluster.try_request_with_headers(majority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "{reply}");
 
     // on the majority side: a change, and an agent that reconnected there
-    let after = all.assign(majority, "stays", "second: 2\n");
-    let moved = all.assign(majority, "moves", "second: 2\n");
-    moves.connect(all.node(majority).opamp_addr);
-    moves.send_heartbeat();
-    moves.offered(2);
-    moves.apply();
-    wait_for_config(&all, majority, &moves, majority, &moved);
+    let after = cluster.assign(majority, "stays", "second: 2\n");
+    let moved = cluster.assign(majority, "moves", "second: 2\n");
+    moving.connect(cluster.node(majority).opamp_addr);
+    moving.send_heartbeat();
+    moving.wait_for_offers(2);
+    moving.apply();
+    wait_for_config(&cluster, majority, &moving, majority, &moved);
 
     // on the minority side: agents get responses, but no offers even if they are due
     for _ in 0..HEARTBEATS {
-        stays.send_heartbeat();
+        staying.send_heartbeat();
     }
-    changes.report_label("other");
-    for agent in [&mut stays, &mut changes] {
+    relabeled.report_label("other");
+    for agent in [&mut staying, &mut relabeled] {
         agent.send_heartbeat();
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
         assert_eq!(agent.renamed, 0);
     }
 
-    all.net().heal();
-    stays.offered(2);
+    cluster.net().heal();
+    staying.wait_for_offers(2);
     // no other node has seen what the agent reported after the end of the lease, so it first gets the configuration
     // for its previous label
-    changes.wait_for_offer_of(&other);
-    for (agent, hash) in [(&mut stays, &after), (&mut changes, &other)] {
+    relabeled.wait_for_offer_of(&other);
+    for (agent, hash) in [(&mut staying, &after), (&mut relabeled, &other)] {
         agent.apply();
         for slot in [1, 2, 3] {
-            wait_for_config(&all, slot, agent, minority, hash);
+            wait_for_config(&cluster, slot, agent, minority, hash);
         }
         let offers = agent.offers.len();
         agent.send_heartbeat();
@@ -161,36 +162,36 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
         assert_eq!(agent.renamed, 0);
     }
     for slot in [1, 2, 3] {
-        wait_for_config(&all, slot, &moves, majority, &moved);
-        let listed = all.get(slot, "/agents");
+        wait_for_config(&cluster, slot, &moving, majority, &moved);
+        let listed = cluster.get(slot, "/agents");
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
         let body = json!({"selector": "a=b"});
         let path = format!("/groups/healed-{slot}");
-        let (status, reply) = all.change(slot, Method::PUT, &path, &body);
+        let (status, reply) = cluster.change(slot, Method::PUT, &path, &body);
         assert_eq!(status, 201, "{reply}");
     }
-    all.three_voters(minority);
-    let (status, reply) = all.try_request(minority, Method::GET, "/groups/never", None);
+    cluster.wait_for_three_voters(minority);
+    let (status, reply) = cluster.try_request(minority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "the rejected change did not happen: {reply}");
 }
 
 #[test]
 fn a_follower_that_cannot_send_requests_makes_no_offers() {
-    let all = Cluster::three_on_a_net(&SETTINGS);
-    let leader = all.leader(1);
-    let mute = all.other(leader);
-    let before = all.assign(leader, "stays", "first: 1\n");
-    let mut agent = configured_agent(&all, mute, "stays", &before);
-    let before_cut = lease_losses(&all, mute);
+    let cluster = Cluster::three_on_a_net(&SETTINGS);
+    let leader = cluster.leader(1);
+    let mute = cluster.other_node(leader);
+    let before = cluster.assign(leader, "stays", "first: 1\n");
+    let mut agent = configured_agent(&cluster, mute, "stays", &before);
+    let before_cut = lease_losses(&cluster, mute);
 
-    all.net().block_outbound(mute);
-    eventually("the lease of the follower has ended", SOON, || {
-        (lease_losses(&all, mute) > before_cut).then_some(())
+    cluster.net().block_outbound(mute);
+    eventually("the lease of the follower has ended", TIMEOUT, || {
+        (lease_losses(&cluster, mute) > before_cut).then_some(())
     });
-    let after = all.assign(leader, "stays", "second: 2\n");
+    let after = cluster.assign(leader, "stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
     wait_for_agent(
-        &all,
+        &cluster,
         mute,
         &agent,
         "the follower knows the new configuration",
@@ -202,10 +203,10 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
     }
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
-    let (status, reply) = all.change(leader, Method::POST, "/dispatches", &body);
+    let (status, reply) = cluster.change(leader, Method::POST, "/dispatches", &body);
     assert_eq!(status, 202, "{reply}");
     let dispatch = format!("/dispatches/{}", reply["id"].as_str().expect("an id"));
-    all.until(mute, &dispatch, "the follower knows the restart", |view| {
+    cluster.until(mute, &dispatch, "the follower knows the restart", |view| {
         view["id"].as_str().map(drop)
     });
     for _ in 0..HEARTBEATS {
@@ -214,13 +215,13 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         assert_eq!(agent.restarts, 0, "no command after the end of the lease");
     }
 
-    all.net().heal();
-    agent.offered(2);
+    cluster.net().heal();
+    agent.wait_for_offers(2);
     agent.apply();
     for slot in [1, 2, 3] {
-        wait_for_config(&all, slot, &agent, mute, &after);
+        wait_for_config(&cluster, slot, &agent, mute, &after);
     }
-    eventually("the restart", SOON, || {
+    eventually("the restart", TIMEOUT, || {
         agent.listen();
         (agent.restarts > 0).then_some(())
     });

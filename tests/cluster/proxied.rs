@@ -9,7 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::front::{haproxy, nginx};
 use crate::support::proxy::Proxy;
 
@@ -25,27 +25,27 @@ const TRIES: usize = 10;
 const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"];
 
 /// Returns the owner and the fence of a session, once all nodes report the same.
-fn owner(all: &Cluster, agent: &Agent) -> (u64, u64) {
+fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
     let path = format!("/agents/{}", agent.uid);
     let mut found = None;
-    all.until(1, &path, "all nodes show one owner", |here| {
+    cluster.until(1, &path, "all nodes show one owner", |here| {
         let owner_of = |view: &Value| {
             (view["state"] == "connected").then_some(())?;
             let owner = (view["owner_node"].as_u64()?, view["fence"].as_u64()?);
             (view["labels"]["conf"] == agent.label.as_str()).then_some(owner)
         };
         found = owner_of(here);
-        let there = [2, 3].map(|slot| owner_of(&all.get(slot, &path)));
+        let there = [2, 3].map(|slot| owner_of(&cluster.get(slot, &path)));
         (found.is_some() && there == [found, found]).then_some(())
     });
-    found.expect("found")
+    found.expect("set by the successful check")
 }
 
 /// Waits until every node shows that the agent runs the desired configuration.
-fn wait_for_config(all: &Cluster, agent: &Agent, hash: &str) {
+fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
     for slot in [1, 2, 3] {
         let path = format!("/agents/{}", agent.uid);
-        all.until(
+        cluster.until(
             slot,
             &path,
             "the agent runs the desired configuration",
@@ -59,15 +59,15 @@ fn wait_for_config(all: &Cluster, agent: &Agent, hash: &str) {
 }
 
 /// Connects agents that poll again immediately, while their first session change is still being replicated.
-fn check_new_agents(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
+fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
     for _ in 0..NEWCOMERS {
         let mut agent = Agent::polling("through", proxy_address);
         agent.hello();
-        agent.offered(1);
+        agent.wait_for_offers(1);
         agent.apply();
         agent.send_heartbeat();
-        wait_for_config(all, &agent, hash);
-        owner(all, &agent);
+        wait_for_config(cluster, &agent, hash);
+        owner(cluster, &agent);
         agent.send_heartbeat();
         assert_eq!(agent.offers.len(), 1, "the configuration is offered once");
         assert_eq!(agent.renamed, 0, "{}", agent.uid);
@@ -75,18 +75,21 @@ fn check_new_agents(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
 }
 
 /// Returns how often a node took over a session because the owner did not answer a forwarded poll in time.
-fn takeovers(all: &Cluster) -> f64 {
+fn takeovers(cluster: &Cluster) -> f64 {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
-    [1, 2, 3].map(|slot| all.metric(slot, claimed)).iter().sum()
+    [1, 2, 3]
+        .map(|slot| cluster.metric(slot, claimed))
+        .iter()
+        .sum()
 }
 
 /// Returns how often nodes lost their lease because the machine was busy.
-fn lease_losses(all: &Cluster) -> usize {
+fn lease_losses(cluster: &Cluster) -> usize {
     let words = [
         "cannot renew the liveness lease without a quorum",
         "registering a new epoch",
     ];
-    let logs = [1, 2, 3].map(|slot| all.node(slot).log());
+    let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
     let lease_losses = logs.iter().flat_map(|log| log.lines());
     lease_losses
         .filter(|line| words.iter().any(|words| line.contains(words)))
@@ -94,18 +97,18 @@ fn lease_losses(all: &Cluster) -> usize {
 }
 
 /// Sends many polls with a configuration change in between.
-fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> String {
+fn polls_and_a_change(cluster: &Cluster, agents: &mut [Agent; 2], text: &str) -> String {
     let offers = agents.each_ref().map(|agent| agent.offers.len());
     for _ in 0..POLLS {
         for agent in agents.iter_mut() {
             agent.send_heartbeat();
         }
     }
-    let hash = all.assign(2, "through", text);
+    let hash = cluster.assign(2, "through", text);
     for (agent, before) in agents.iter_mut().zip(offers) {
-        agent.offered(before + 1);
+        agent.wait_for_offers(before + 1);
         agent.apply();
-        wait_for_config(all, agent, &hash);
+        wait_for_config(cluster, agent, &hash);
         for _ in 0..POLLS {
             agent.send_heartbeat();
         }
@@ -123,27 +126,27 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
 /// Kills the node that owns the sessions and changes the configuration. Other nodes must take over the agents and
 /// offer it.
 fn check_owner_failover(
-    all: &mut Cluster,
+    cluster: &mut Cluster,
     agents: [Agent; 2],
     proxy_address: SocketAddr,
     dead: u64,
 ) {
     let [mut polls, mut socket] = agents;
     // the socket must be at another node, because tests/interop already covers a socket whose node is killed
-    while owner(all, &socket).0 == dead {
+    while owner(cluster, &socket).0 == dead {
         socket.connect(proxy_address);
         socket.send_heartbeat();
     }
-    all.kill(dead);
-    let other = all.other(dead);
-    all.write_until(other, "after-kill", SOON);
-    let hash = all.assign(other, "through", "last: 1\n");
+    cluster.kill(dead);
+    let other = cluster.other_node(dead);
+    cluster.write_until(other, "after-kill", TIMEOUT);
+    let hash = cluster.assign(other, "through", "last: 1\n");
     for agent in [&mut polls, &mut socket] {
         let before = agent.offers.len();
-        agent.offered(before + 1);
+        agent.wait_for_offers(before + 1);
         agent.apply();
         let path = format!("/agents/{}", agent.uid);
-        all.until(
+        cluster.until(
             other,
             &path,
             "the agent runs the desired configuration at another node",
@@ -159,10 +162,10 @@ fn check_owner_failover(
 }
 
 fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
-    let mut all = Cluster::three_with(&SETTINGS);
+    let mut cluster = Cluster::three_with(&SETTINGS);
     let dir = TempDir::new().expect("a directory");
-    let (_proxy, proxy_address) = start(&all, dir.path());
-    let first = all.assign(1, "through", "first: 1\n");
+    let (_proxy, proxy_address) = start(&cluster, dir.path());
+    let first = cluster.assign(1, "through", "first: 1\n");
 
     let mut agents = [
         Agent::polling("through", proxy_address),
@@ -170,21 +173,21 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
     ];
     for agent in &mut agents {
         agent.hello();
-        agent.offered(1);
+        agent.wait_for_offers(1);
         agent.apply();
-        wait_for_config(&all, agent, &first);
+        wait_for_config(&cluster, agent, &first);
     }
     // a machine that is too busy to forward polls or renew leases in time moves sessions, and the test has to be
     // repeated
     let undisturbed = (0..TRIES).find_map(|number| {
-        let owners = agents.each_ref().map(|agent| owner(&all, agent));
+        let owners = agents.each_ref().map(|agent| owner(&cluster, agent));
         let full_states_before = agents.each_ref().map(|agent| agent.full_states);
-        let before = (takeovers(&all), lease_losses(&all));
-        let hash = polls_and_a_change(&all, &mut agents, &format!("next: {number}\n"));
-        if (takeovers(&all), lease_losses(&all)) != before {
+        let before = (takeovers(&cluster), lease_losses(&cluster));
+        let hash = polls_and_a_change(&cluster, &mut agents, &format!("next: {number}\n"));
+        if (takeovers(&cluster), lease_losses(&cluster)) != before {
             return None;
         }
-        let after = agents.each_ref().map(|agent| owner(&all, agent));
+        let after = agents.each_ref().map(|agent| owner(&cluster, agent));
         assert_eq!(after, owners, "the sessions have not moved");
         let full_states_after = agents.each_ref().map(|agent| agent.full_states);
         assert_eq!(full_states_after, full_states_before, "no message was lost");
@@ -193,14 +196,14 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
     let (owners, hash) = undisturbed.expect("the machine is fast enough");
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
-        let received = all.metric(slot, forwarded);
+        let received = cluster.metric(slot, forwarded);
         assert!(
             received > 5.0,
             "node {slot} received {received} of its polls"
         );
     }
-    check_new_agents(&all, proxy_address, &hash);
-    check_owner_failover(&mut all, agents, proxy_address, owners[0].0);
+    check_new_agents(&cluster, proxy_address, &hash);
+    check_owner_failover(&mut cluster, agents, proxy_address, owners[0].0);
 }
 
 #[test]

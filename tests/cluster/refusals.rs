@@ -6,22 +6,22 @@ use ampora::cluster::token::DecodedJoinToken;
 use ampora::config::Secret;
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
 /// Tries to join with a token from a new directory. Returns the error output.
-fn join(all: &mut Cluster, slot: u64, token: &str, more: &[&str]) -> String {
+fn join(cluster: &mut Cluster, slot: u64, token: &str, more: &[&str]) -> String {
     let join = format!("cluster.join={token}");
     let flags = [&["--set", &join], more].concat();
-    let (status, printed) = all.refused(slot, &flags);
+    let (status, printed) = cluster.start_failing(slot, &flags);
     assert_eq!(status.code(), Some(1), "{printed}");
     printed
 }
 
 /// Waits for a text in the log of the first node, which a separate thread writes.
-fn wait_for_log(all: &Cluster, words: &str) {
-    eventually(words, SOON, || {
-        all.node(1).log().contains(words).then_some(())
+fn wait_for_log(cluster: &Cluster, words: &str) {
+    eventually(words, TIMEOUT, || {
+        cluster.node(1).log().contains(words).then_some(())
     });
 }
 
@@ -34,14 +34,14 @@ fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
 
 #[test]
 fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
-    let mut all = Cluster::of_one();
-    let good = all.token(1, &json!({"uses": 1}));
-    let short_lived = all.token(1, &json!({"uses": 1, "ttl_seconds": 1}));
+    let mut cluster = Cluster::of_one();
+    let good = cluster.join_token(1, &json!({"uses": 1}));
+    let short_lived = cluster.join_token(1, &json!({"uses": 1, "ttl_seconds": 1}));
     let issued = Instant::now();
     let mut assert_refused = |token: &str, slot, more: &[&str], reason: &str| {
-        let printed = join(&mut all, slot, token, more);
+        let printed = join(&mut cluster, slot, token, more);
         assert!(printed.contains(reason), "{reason}: {printed}");
-        let identity_file = all.home_of(slot).join("data/identity.json");
+        let identity_file = cluster.home_of(slot).join("data/identity.json");
         assert!(!identity_file.exists(), "the new node is unchanged");
     };
     assert_refused(
@@ -69,16 +69,16 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         "no member of the cluster could be reached",
     );
     assert_refused(&good, 16, &["--set", "node.id=1"], "node id 1 is taken");
-    eventually("the token has expired", SOON, || {
+    eventually("the token has expired", TIMEOUT, || {
         (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
     });
     assert_refused(&short_lived, 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
-    let file = all.node(1).data_dir().join("token");
+    let file = cluster.node(1).data_dir().join("token");
     std::fs::write(&file, "ampj_AAAA\n").expect("written");
     let file = format!("cluster.join_token_file={}", file.display());
     let flags = ["--set", "cluster.join=127.0.0.1:1", "--set", &file];
-    let (status, printed) = all.refused(18, &flags);
+    let (status, printed) = cluster.start_failing(18, &flags);
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(printed.contains("the join token is damaged"), "{printed}");
 
@@ -89,17 +89,17 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         "join_token_expired",
         "node_id_taken",
     ] {
-        wait_for_log(&all, reason);
+        wait_for_log(&cluster, reason);
     }
     assert_eq!(
-        roles(&all.get(1, "/cluster")).len(),
+        roles(&cluster.get(1, "/cluster")).len(),
         1,
         "the cluster is unchanged"
     );
     // the original token can still be used, but only once
-    all.start(2, &["--set", &format!("cluster.join={good}")]);
-    let printed = join(&mut all, 19, &good, &[]);
+    cluster.start(2, &["--set", &format!("cluster.join={good}")]);
+    let printed = join(&mut cluster, 19, &good, &[]);
     assert!(printed.contains("the join token is used up"), "{printed}");
-    wait_for_log(&all, "join_token_spent");
-    assert_eq!(roles(&all.get(1, "/cluster")).len(), 2);
+    wait_for_log(&cluster, "join_token_spent");
+    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 2);
 }

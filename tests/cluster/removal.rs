@@ -4,32 +4,32 @@
 
 use nix::sys::signal::Signal;
 
-use crate::support::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
 #[test]
 fn an_unreachable_node_learns_of_its_removal_later() {
-    let mut all = Cluster::of_three();
-    let leader = all.leader(1);
-    let gone = all.other(leader);
+    let mut cluster = Cluster::of_three();
+    let leader = cluster.leader(1);
+    let gone = cluster.other_node(leader);
     // the node receives nothing, and its log will never contain the removal
-    all.node(gone).signal(Signal::SIGSTOP);
-    all.until(leader, "/cluster", "the node has expired", |view| {
+    cluster.node(gone).signal(Signal::SIGSTOP);
+    cluster.until(leader, "/cluster", "the node has expired", |view| {
         (!roles(view).get(&gone)?.1).then_some(())
     });
-    all.run(leader, &["cluster", "remove", &gone.to_string()]);
-    eventually("the others have removed the node", SOON, || {
+    cluster.run(leader, &["cluster", "remove", &gone.to_string()]);
+    eventually("the others have removed the node", TIMEOUT, || {
         let step = format!("Remove(NodeId({gone}))");
         let slots = [1, 2, 3].into_iter().filter(|slot| *slot != gone);
-        let mut logs = slots.map(|slot| all.node(slot).log());
+        let mut logs = slots.map(|slot| cluster.node(slot).log());
         logs.any(|log| log.contains(&step)).then_some(())
     });
-    all.node(gone).signal(Signal::SIGCONT);
-    let (status, log) = all.ended(gone);
+    cluster.node(gone).signal(Signal::SIGCONT);
+    let (status, log) = cluster.wait_for_exit(gone);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("this node was removed from cluster"), "{log}");
     // the same for a node that is started later
-    let (status, printed) = all.refused(gone, &[]);
+    let (status, printed) = cluster.start_failing(gone, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("this node was removed from cluster"),
@@ -39,10 +39,12 @@ fn an_unreachable_node_learns_of_its_removal_later() {
         printed.contains("was removed from its cluster"),
         "{printed}"
     );
-    let other = all.other(leader);
+    let other = cluster.other_node(leader);
     let words = "notifying a node that it was removed from this cluster";
-    eventually("the contacted node logs it", SOON, || {
-        let mut member_logs = [leader, other].map(|slot| all.node(slot).log()).into_iter();
+    eventually("the contacted node logs it", TIMEOUT, || {
+        let mut member_logs = [leader, other]
+            .map(|slot| cluster.node(slot).log())
+            .into_iter();
         member_logs.any(|log| log.contains(words)).then_some(())
     });
 }

@@ -40,7 +40,7 @@ fn empty_seeds_form_one_cluster() {
 #[test]
 fn an_empty_node_cannot_answer_for_another_seed() {
     let (home, own) = (tempfile::tempdir().unwrap(), free_address(3));
-    // Like a stale DNS record, the second seed leads to the first one.
+    // The second seed resolves to the first seed's address, like a stale DNS record.
     let seeds = format!("{own},{}", own.replace(':', ":0"));
     let path = home.path().join("log");
     let node = ampora(home.path())

@@ -20,7 +20,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
 fn key() -> NodeKey {
@@ -38,8 +38,8 @@ fn runtime() -> tokio::runtime::Runtime {
 
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
-    let all = Cluster::of_one();
-    let token = DecodedJoinToken::decode(&all.token(1, &json!({}))).expect("a token");
+    let cluster = Cluster::of_one();
+    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).expect("a token");
     let (bearer, own) = (token.key().expect("a key"), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let old = |level| JoinRequest {
@@ -52,20 +52,20 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         wanted: None,
     };
     let request = async |level| {
-        ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), SOON).await
+        ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), TIMEOUT).await
     };
-    let received = runtime().block_on(request(1)).expect("answered");
+    let received = runtime().block_on(request(1)).expect("the member responds");
     let JoinResponse::Refused { code, text } = received else {
         panic!("the node was accepted: {received:?}");
     };
     assert_eq!(&*code, "incompatible_version");
     assert!(text.contains("use a newer version"), "{text}");
-    eventually("both sides report the reason", SOON, || {
-        let log = all.node(1).log();
+    eventually("both sides report the reason", TIMEOUT, || {
+        let log = cluster.node(1).log();
         (log.contains("incompatible_version") && log.contains("0.0.1")).then_some(())
     });
     assert_eq!(
-        roles(&all.get(1, "/cluster")).len(),
+        roles(&cluster.get(1, "/cluster")).len(),
         1,
         "the cluster is unchanged"
     );
@@ -121,7 +121,7 @@ impl PeerHandler for FakeMember {
 #[test]
 fn a_rejected_node_ends_with_the_reason() {
     let _guard = crate::peer::node::LISTENER_LOCK.blocking_lock();
-    let mut all = Cluster::of_one();
+    let mut cluster = Cluster::of_one();
     let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
     let mut token = DecodedJoinToken {
         cluster: 7,
@@ -147,7 +147,7 @@ fn a_rejected_node_ends_with_the_reason() {
     ));
     token.addresses = vec![opened.expect("a port").to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
-    let (status, printed) = all.refused(11, &["--set", &flag]);
+    let (status, printed) = cluster.start_failing(11, &["--set", &flag]);
     tasks.stop();
     runtime.shutdown_timeout(Duration::from_secs(1));
     assert_eq!(status.code(), Some(1), "{printed}");
@@ -155,5 +155,5 @@ fn a_rejected_node_ends_with_the_reason() {
         printed.contains("the cluster uses feature level 99"),
         "{printed}"
     );
-    assert!(!all.home_of(11).join("data/identity.json").exists());
+    assert!(!cluster.home_of(11).join("data/identity.json").exists());
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::{self, eventually};
 
 /// Time limit for catching up: a restart on a busy machine, and a snapshot.
@@ -15,29 +15,29 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_joining_node_is_not_ready_until_it_has_caught_up() {
-    let mut all = Cluster::of_one();
-    all.put(1, "shared");
-    let join = format!("cluster.join={}", all.token(1, &json!({})));
-    all.start(2, &["--set", &join]);
-    all.until(1, "/cluster", "node 2 is a member", |view| {
+    let mut cluster = Cluster::of_one();
+    cluster.put_group(1, "shared");
+    let join = format!("cluster.join={}", cluster.join_token(1, &json!({})));
+    cluster.start(2, &["--set", &join]);
+    cluster.until(1, "/cluster", "node 2 is a member", |view| {
         roles(view).get(&2)?.1.then_some(())
     });
-    all.stop(2);
-    all.stop(1);
+    cluster.stop(2);
+    cluster.stop(1);
     // an identity without data, as between being accepted and receiving the first entry
-    let home = all.home_of(2);
+    let home = cluster.home_of(2);
     std::fs::remove_dir_all(home.join("data/store")).expect("a store");
     let free = TcpListener::bind("127.0.0.2:0").expect("a port");
-    let admin: SocketAddr = free.local_addr().expect("bound");
+    let admin: SocketAddr = free.local_addr().expect("a local address");
     drop(free);
-    let mut args = all.args_of(2);
+    let mut args = cluster.args_of(2);
     args.extend(["--set".to_owned(), format!("admin.listen={admin}")]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let ready = format!("http://{admin}/health/ready");
     let started = std::thread::scope(|scope| {
         let started = scope.spawn(|| support::start_in(&home, &args));
-        let why = eventually("the reason why the node is not ready", SOON, || {
-            let (status, printed) = all.fetch(&ready);
+        let why = eventually("the reason why the node is not ready", TIMEOUT, || {
+            let (status, printed) = cluster.fetch(&ready);
             let reason = printed["parts"]["opamp"]["reason"].as_str()?.to_owned();
             assert_eq!(status, 503, "{printed}");
             assert_eq!(printed["parts"]["opamp"]["status"], "failed", "{printed}");
@@ -45,48 +45,52 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
         });
         assert_eq!(why, "the node is joining a cluster and catching up");
         let log = || std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
-        eventually("a log message about what the node waits for", SOON, || {
-            log()
-                .contains("this node has not heard from a leader yet")
-                .then_some(())
-        });
-        assert_eq!(all.fetch(&format!("http://{admin}/health/live")).0, 200);
-        assert_eq!(all.fetch(&ready).0, 503, "no other node is running");
-        all.start_again(1);
+        eventually(
+            "a log message about what the node waits for",
+            TIMEOUT,
+            || {
+                log()
+                    .contains("this node has not heard from a leader yet")
+                    .then_some(())
+            },
+        );
+        assert_eq!(cluster.fetch(&format!("http://{admin}/health/live")).0, 200);
+        assert_eq!(cluster.fetch(&ready).0, 503, "no other node is running");
+        cluster.start_again(1);
         started.join().expect("the node becomes ready")
     });
-    all.take(2, started);
+    cluster.insert_node(2, started);
     eventually("the node is ready", CAUGHT_UP_WITHIN, || {
-        (all.fetch(&ready).0 == 200).then_some(())
+        (cluster.fetch(&ready).0 == 200).then_some(())
     });
-    assert_eq!(all.get(2, "/groups/shared")["name"], "shared");
+    assert_eq!(cluster.get(2, "/groups/shared")["name"], "shared");
 }
 
 /// All nodes can be started at the same time, in any order.
 #[test]
 fn a_joining_node_waits_for_the_member_in_its_token() {
-    let mut all = Cluster::of_one();
-    let join = format!("cluster.join={}", all.token(1, &json!({})));
-    all.stop(1);
-    let args = all.args_with(2, &["--set", &join]);
+    let mut cluster = Cluster::of_one();
+    let join = format!("cluster.join={}", cluster.join_token(1, &json!({})));
+    cluster.stop(1);
+    let args = cluster.args_with(2, &["--set", &join]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let home = all.home_of(2);
+    let home = cluster.home_of(2);
     let started = std::thread::scope(|scope| {
         let started = scope.spawn(|| support::start_in(&home, &args));
         // attempts are more frequent than requests to a member that responds
         eventually(
             "repeated log messages about the unreachable member",
-            SOON,
+            TIMEOUT,
             || {
                 let log = std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
                 (log.matches("could not join the cluster yet").count() >= 2).then_some(())
             },
         );
-        all.start_again(1);
+        cluster.start_again(1);
         started.join().expect("the node becomes ready")
     });
-    all.take(2, started);
-    all.until(1, "/cluster", "node 2 is a member", |view| {
+    cluster.insert_node(2, started);
+    cluster.until(1, "/cluster", "node 2 is a member", |view| {
         roles(view).get(&2)?.1.then_some(())
     });
 }

@@ -56,11 +56,11 @@ pub(crate) struct Agent<'a> {
 impl<'a> Agent<'a> {
     /// Connects an unknown agent, which has sent nothing yet.
     pub(crate) fn new(server: &'a Server, via: Via) -> Agent<'a> {
-        Agent::known_as(server, via, messages::uid(), messages::name())
+        Agent::with_uid(server, via, messages::uid(), messages::name())
     }
 
-    /// Connects an agent with this UID.
-    pub(crate) fn known_as(server: &'a Server, via: Via, uid: Uuid, label: String) -> Agent<'a> {
+    /// Connects an agent with this UID and this value of the label `conf`.
+    pub(crate) fn with_uid(server: &'a Server, via: Via, uid: Uuid, label: String) -> Agent<'a> {
         Agent {
             server,
             via,
@@ -132,15 +132,16 @@ impl<'a> Agent<'a> {
         self.hello_with(|_| {})
     }
 
-    /// Reports the full state with an addition. An enrolling agent repeats the report on request, because a
-    /// busy machine may not have enrolled it in time.
-    pub(crate) fn hello_with(&mut self, more: impl Fn(&mut AgentToServer)) -> ServerToAgent {
+    /// Reports the full state, modified by `customize`.
+    ///
+    /// An enrolling agent repeats the report on request, because a busy machine may not have enrolled it in time.
+    pub(crate) fn hello_with(&mut self, customize: impl Fn(&mut AgentToServer)) -> ServerToAgent {
         until("a response to the full state", || {
             let mut message = self.full();
-            more(&mut message);
+            customize(&mut message);
             let reply = self.request(&message);
-            let again = self.token.is_some() && messages::requests_full_state(&reply);
-            (!again).then_some(reply)
+            let must_repeat = self.token.is_some() && messages::requests_full_state(&reply);
+            (!must_repeat).then_some(reply)
         })
     }
 
@@ -150,7 +151,7 @@ impl<'a> Agent<'a> {
         self.request(&message)
     }
 
-    /// Sends a message with one part.
+    /// Sends a message whose content is set by `part`.
     pub(crate) fn send_part(&mut self, part: impl FnOnce(&mut AgentToServer)) -> ServerToAgent {
         let mut message = self.message();
         part(&mut message);

@@ -9,21 +9,21 @@ use ampora::clock::SystemClock;
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of responses that arrive even while a client is delayed: one before, one after and one during the delay.
-const FEW: u32 = 3;
+const RESPONSES_DESPITE_DELAY: u32 = 3;
 
 /// Interval between checks of a condition.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A point in time.
+/// Measures the time since its creation.
 pub(crate) struct Stopwatch(u64);
 
 impl Stopwatch {
-    /// Returns the current time.
+    /// Starts a stopwatch.
     pub(crate) fn now() -> Stopwatch {
         Stopwatch(SystemClock.micros())
     }
 
-    /// Returns the time since this point.
+    /// Returns the time since the start.
     pub(crate) fn elapsed(&self) -> Duration {
         SystemClock.elapsed(self.0)
     }
@@ -66,10 +66,10 @@ impl Latencies {
         self.slowest = self.slowest.max(took);
     }
 
-    /// Checks that at most one response took this long.
+    /// Checks that at most one response took `bound` or longer.
     ///
     /// # Panics
-    /// Panics if there were two.
+    /// Panics if two or more responses took at least `bound`.
     pub(crate) fn assert_at_most_one_reaches(&self, bound: Duration) {
         let (slowest, second_slowest) = (self.slowest, self.second_slowest);
         assert!(second_slowest < bound, "{slowest:?}, {second_slowest:?}");
@@ -79,9 +79,13 @@ impl Latencies {
     /// would count as one late response.
     ///
     /// # Panics
-    /// Panics if there were not.
+    /// Panics if there were too few responses.
     pub(crate) fn assert_progress(&self) {
-        assert!(self.responses > FEW, "{} answers meanwhile", self.responses);
+        assert!(
+            self.responses > RESPONSES_DESPITE_DELAY,
+            "only {} responses",
+            self.responses
+        );
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn table(rows: &[Row], results: &Results) -> String {
 }
 
 fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
-    writeln!(text, "{line}").expect("texts take everything");
+    writeln!(text, "{line}").expect("writing to a String cannot fail");
 }
 
 /// Returns the generated part of the document.

@@ -37,11 +37,11 @@ impl Http {
         let stream = TcpStream::connect(address).expect("a connection");
         stream
             .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a timeout");
+            .expect("a valid timeout");
         stream
             .set_write_timeout(Some(WAIT_TIMEOUT))
-            .expect("a timeout");
-        stream.set_nodelay(true).expect("no delay");
+            .expect("a valid timeout");
+        stream.set_nodelay(true).expect("TCP_NODELAY is set");
         Http {
             stream,
             rest: Vec::new(),
@@ -86,7 +86,7 @@ impl Http {
         if response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if let Some(length) = response.header("content-length") {
-            let length = length.parse().expect("a length");
+            let length = length.parse().expect("a numeric Content-Length");
             response.body = self.read_exactly(length);
         } else if status >= 200 && status != 204 {
             while self.fill() {}
@@ -111,7 +111,7 @@ impl Http {
                 return None;
             }
         };
-        let head = String::from_utf8(self.rest.drain(..end + 4).collect()).expect("text");
+        let head = String::from_utf8(self.rest.drain(..end + 4).collect()).expect("valid UTF-8");
         let mut lines = head.trim_end().split("\r\n");
         let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
         let headers = lines
@@ -146,7 +146,7 @@ impl Http {
         loop {
             if let Some(end) = self.rest.windows(2).position(|two| two == b"\r\n") {
                 let line = self.rest.drain(..end + 2).collect();
-                return String::from_utf8(line).expect("text");
+                return String::from_utf8(line).expect("valid UTF-8");
             }
             assert!(self.fill(), "the connection ended inside a line");
         }
@@ -174,8 +174,10 @@ impl Http {
     }
 
     /// Closes the sending direction.
-    pub(crate) fn end(&self) {
-        self.stream.shutdown(Shutdown::Write).expect("an end");
+    pub(crate) fn shutdown_write(&self) {
+        self.stream
+            .shutdown(Shutdown::Write)
+            .expect("shutdown succeeds");
     }
 }
 

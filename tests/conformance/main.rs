@@ -1,5 +1,4 @@
-//! Conformance tests: send raw bytes to the running program, with one test for each row of the checklist that is
-//! proved.
+//! Conformance tests: send raw bytes to the running program, with one test for each proved checklist row.
 //!
 //! `docs/conformance.md` lists for every row the test that proves it, or the reason why it is open. If
 //! `AMPORA_REWRITE` is set, the document is updated with the results.
@@ -31,7 +30,7 @@ use row::{Proof, Row};
 
 /// Number of tests that run in parallel. It is larger than the number of cores, because the tests mostly wait for a
 /// server.
-const ROWS_AT_A_TIME: usize = 6;
+const PARALLEL_TESTS: usize = 6;
 
 /// Whether each test passed, by its name.
 pub(crate) type Results = BTreeMap<&'static str, bool>;
@@ -49,13 +48,13 @@ fn main() -> ExitCode {
         .chain(rows::FORGOTTEN)
         .chain(rows::NEWCOMERS);
     trials.extend(beyond.map(|(name, run)| recorded(name, *run, &results)));
-    args.test_threads = args.test_threads.or(Some(ROWS_AT_A_TIME));
+    args.test_threads = args.test_threads.or(Some(PARALLEL_TESTS));
     let conclusion = libtest_mimic::run(&args, trials);
     server::stop_shared();
     if args.list {
         return conclusion.exit_code();
     }
-    let results = std::mem::take(&mut *results.lock().expect("results"));
+    let results = std::mem::take(&mut *results.lock().expect("an unpoisoned lock"));
     print!("{}", document::table(&rows, &results));
     match document::check_or_update(&rows, &results) {
         Ok(()) => conclusion.exit_code(),
@@ -76,9 +75,12 @@ fn trial(row: &Row, results: &Arc<Mutex<Results>>) -> Option<Trial> {
 fn recorded(name: &'static str, run: fn(), results: &Arc<Mutex<Results>>) -> Trial {
     let results = results.clone();
     Trial::test(name, move || {
-        let ended = catch_unwind(AssertUnwindSafe(run));
-        results.lock().expect("results").insert(name, ended.is_ok());
-        match ended {
+        let outcome = catch_unwind(AssertUnwindSafe(run));
+        results
+            .lock()
+            .expect("an unpoisoned lock")
+            .insert(name, outcome.is_ok());
+        match outcome {
             Ok(()) => Ok(()),
             Err(panic) => resume_unwind(panic),
         }

@@ -34,7 +34,7 @@ pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
     }
 }
 
-/// Returns an attribute with a text.
+/// Returns an attribute with a string value.
 pub(crate) fn text(key: &str, value: &str) -> KeyValue {
     attribute(key, Value::StringValue(value.to_owned()))
 }

@@ -47,7 +47,7 @@ fn frame(message: &[u8]) -> Vec<u8> {
 
 fn after_head(response: &[u8]) -> &[u8] {
     let end = response.windows(4).position(|end| end == b"\r\n\r\n");
-    &response[end.expect("a head") + 4..]
+    &response[end.expect("a complete HTTP head") + 4..]
 }
 
 /// A server with TLS for agents, and its certificate.
@@ -65,7 +65,7 @@ impl Secure {
             generate_simple_self_signed(names).expect("a certificate");
         let write = |key: &str, pem: String| {
             let path = files.path().join(key);
-            fs::write(&path, pem).expect("a file");
+            fs::write(&path, pem).expect("the PEM file is written");
             format!("opamp.tls.{key}={}", path.display())
         };
         let settings = [
@@ -152,21 +152,24 @@ impl Secure {
         protocols: &[&str],
     ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.clone()).expect("an anchor");
+        roots
+            .add(self.certificate.clone())
+            .expect("a valid root certificate");
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut settings = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(rustls::ALL_VERSIONS)
-            .expect("versions")
+            .expect("supported TLS versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
         settings.alpn_protocols = protocols
             .iter()
             .map(|name| name.as_bytes().to_vec())
             .collect();
-        let name = ServerName::try_from("localhost").expect("a name");
-        let session = ClientConnection::new(Arc::new(settings), name).expect("a session");
+        let name = ServerName::try_from("localhost").expect("a valid server name");
+        let session = ClientConnection::new(Arc::new(settings), name).expect("a TLS client");
         let tcp = TcpStream::connect(endpoint).expect("a connection");
-        tcp.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
+        tcp.set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("a valid timeout");
         StreamOwned::new(session, tcp)
     }
 }

@@ -58,12 +58,12 @@ pub(crate) fn large() -> Arc<Server> {
 }
 
 /// Returns a shared server that requires enrollment tokens.
-pub(crate) fn guarded() -> Arc<Server> {
+pub(crate) fn with_token_auth() -> Arc<Server> {
     shared_with("guarded", &["opamp.auth=token"])
 }
 
 fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
-    let mut shared = SHARED.lock().expect("servers");
+    let mut shared = SHARED.lock().expect("no test panicked with the lock");
     shared
         .entry(name)
         .or_insert_with(|| Arc::new(Server::start(settings)))
@@ -72,7 +72,10 @@ fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
 
 /// Stops the shared servers.
 pub(crate) fn stop_shared() {
-    SHARED.lock().expect("servers").clear();
+    SHARED
+        .lock()
+        .expect("no test panicked with the lock")
+        .clear();
 }
 
 impl Server {
@@ -84,12 +87,12 @@ impl Server {
     }
 
     /// Starts two nodes of one cluster. Only the first one is a voter, so it continues when the second one stops.
-    pub(crate) fn two() -> [Server; 2] {
+    pub(crate) fn start_pair() -> [Server; 2] {
         let peer_listen = "peer.listen=127.0.0.1:0";
         let first = Server::start(&[peer_listen]);
         let (status, created) = first.request("POST", "/cluster/join-tokens", &json!({"uses": 1}));
         assert_eq!(status, 201, "{created}");
-        let token = created["token"].as_str().expect("a text");
+        let token = created["token"].as_str().expect("a string field");
         let second = Server::start(&[peer_listen, &format!("cluster.join={token}")]);
         [first, second]
     }
@@ -130,18 +133,18 @@ impl Server {
     }
 
     /// Waits until the process has ended.
-    pub(crate) fn ended(&mut self) -> ExitStatus {
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
         self.node.ended()
     }
 
     /// Kills the node and starts it again with the same data.
-    pub(crate) fn killed_and_started(self) -> Server {
+    pub(crate) fn kill_and_restart(self) -> Server {
         self.node.kill();
         Server::start_in(self.directory, self.settings)
     }
 
     /// Shuts the node down and starts it again with the same data.
-    pub(crate) fn stopped_and_started(self) -> Server {
+    pub(crate) fn stop_and_restart(self) -> Server {
         assert!(self.node.stop().success(), "a successful shutdown");
         Server::start_in(self.directory, self.settings)
     }
@@ -149,10 +152,13 @@ impl Server {
     /// Returns the peak of the resident memory in bytes.
     pub(crate) fn peak_memory(&self) -> u64 {
         let pid = self.node.pid();
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("a status");
+        let status =
+            fs::read_to_string(format!("/proc/{pid}/status")).expect("a readable process status");
         let line = status.lines().find(|line| line.starts_with("VmHWM:"));
         let kib = line.and_then(|line| line.split_whitespace().nth(1));
-        kib.and_then(|kib| kib.parse::<u64>().ok()).expect("a size") * 1024
+        kib.and_then(|kib| kib.parse::<u64>().ok())
+            .expect("VmHWM in KiB")
+            * 1024
     }
 
     /// Sends a request to the REST API without a token.
@@ -196,10 +202,10 @@ impl Server {
         &self,
         what: &str,
         uid: Uuid,
-        below: &str,
+        subpath: &str,
         condition: impl Fn(&Value) -> bool,
     ) -> Value {
-        let path = format!("/agents/{uid}{below}");
+        let path = format!("/agents/{uid}{subpath}");
         let mut seen = Value::Null;
         let wait = std::panic::AssertUnwindSafe(|| {
             until(what, || {
@@ -274,7 +280,7 @@ impl Server {
         body["name"] = json!("conformance");
         let (status, created) = self.request("POST", "/enrollment-tokens", &body);
         assert_eq!(status, 201, "{created}");
-        let text = |field: &str| created[field].as_str().expect("a text").to_owned();
+        let text = |field: &str| created[field].as_str().expect("a string field").to_owned();
         (text("id"), text("token"))
     }
 
@@ -300,7 +306,7 @@ impl Server {
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let headers = [("Connection", "close")];
         let response = http::once(self.admin, "GET", "/metrics", &headers, b"");
-        let text = String::from_utf8(response.body).expect("text");
+        let text = String::from_utf8(response.body).expect("valid UTF-8");
         let line = text.lines().find(|line| {
             line.strip_prefix(name)
                 .is_some_and(|rest| rest.starts_with(' '))

@@ -83,9 +83,12 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
 }
 
 /// Returns whether a message is empty except for the UID after some parts are removed.
-fn is_empty_without(message: &ServerToAgent, take_out: impl FnOnce(&mut ServerToAgent)) -> bool {
+fn is_empty_without(
+    message: &ServerToAgent,
+    remove_parts: impl FnOnce(&mut ServerToAgent),
+) -> bool {
     let mut rest = message.clone();
-    take_out(&mut rest);
+    remove_parts(&mut rest);
     rest.instance_uid = Default::default();
     rest == ServerToAgent::default()
 }

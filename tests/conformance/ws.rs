@@ -20,6 +20,7 @@ pub(crate) const PONG: u8 = 0xA;
 /// A frame of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
+    /// The FIN bit: whether this is the last frame of its message.
     pub(crate) last: bool,
     /// RSV1 to RSV3, at their position in the first byte.
     pub(crate) reserved: u8,
@@ -40,7 +41,7 @@ pub(crate) enum End {
 pub(crate) struct Ws {
     pub(crate) http: Http,
     /// The headers of the response to the upgrade.
-    pub(crate) accepted: Vec<(String, String)>,
+    pub(crate) response_headers: Vec<(String, String)>,
 }
 
 /// The headers of an opening handshake.
@@ -56,13 +57,16 @@ impl Ws {
     pub(crate) fn try_open(
         address: SocketAddr,
         path: &str,
-        more: &[(&str, &str)],
+        extra_headers: &[(&str, &str)],
     ) -> Result<Ws, u16> {
         let mut http = Http::connect(address);
-        http.request("GET", path, &[&UPGRADE, more].concat(), b"");
-        let (status, accepted) = http.try_head().expect("an answer to the upgrade");
+        http.request("GET", path, &[&UPGRADE, extra_headers].concat(), b"");
+        let (status, response_headers) = http.try_head().expect("an answer to the upgrade");
         if status == 101 {
-            Ok(Ws { http, accepted })
+            Ok(Ws {
+                http,
+                response_headers,
+            })
         } else {
             Err(status)
         }
@@ -202,7 +206,7 @@ pub(crate) fn frame(first: u8, payload: &[u8], masked: bool) -> Vec<u8> {
     let mask = if masked { 0x80 } else { 0 };
     let mut bytes = vec![first];
     match payload.len() {
-        length @ 0..126 => bytes.push(mask | u8::try_from(length).expect("short")),
+        length @ 0..126 => bytes.push(mask | u8::try_from(length).expect("fits in 7 bits")),
         length @ 126..0x1_0000 => {
             bytes.push(mask | 126);
             bytes.extend_from_slice(&u16::try_from(length).expect("16 bits").to_be_bytes());

@@ -28,15 +28,15 @@ async fn a_directory_in_use_is_refused() {
 fn a_foreign_or_newer_directory_is_refused() {
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().join("data");
-    fs::create_dir(&data).expect("made");
-    fs::write(data.join("thesis.txt"), "years of work").expect("written");
+    fs::create_dir(&data).expect("it can be created");
+    fs::write(data.join("thesis.txt"), "years of work").expect("the write succeeds");
     let (status, printed) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("use an empty directory as node.data_dir"),
         "{printed}"
     );
-    fs::write(data.join("format"), "ampora data 99\n").expect("written");
+    fs::write(data.join("format"), "ampora data 99\n").expect("the write succeeds");
     let (status, printed) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(

@@ -20,7 +20,7 @@ use super::process::{Api, Process, eventually, program, run_to_exit, serve_args,
 /// Size of the file system. The watermark is a tenth of it.
 const DISK_BYTES: u64 = 96 * 1024 * 1024;
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file system of its own. A separate process keeps the mount namespace open.
 pub(crate) struct Disk {
@@ -32,7 +32,7 @@ impl Disk {
     pub(crate) fn new() -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let data = home.path().join("data");
-        fs::create_dir(&data).expect("made");
+        fs::create_dir(&data).expect("it can be created");
         let mount = format!(
             "mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && echo mounted && exec sleep 600",
             data.display()
@@ -61,7 +61,7 @@ impl Disk {
     /// Returns the path of the same directory from the point of view of this process.
     pub(crate) fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
-        root.join(self.data().strip_prefix("/").expect("absolute"))
+        root.join(self.data().strip_prefix("/").expect("an absolute path"))
     }
 
     fn enter(&self) -> Vec<String> {
@@ -83,7 +83,7 @@ impl Disk {
         (process, api)
     }
 
-    fn free(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         let stat =
             rustix::fs::statvfs(self.path_from_outside()).expect("the file system can be queried");
         stat.f_bavail * stat.f_frsize
@@ -93,26 +93,26 @@ impl Disk {
         self.path_from_outside().join("filler")
     }
 
-    /// Fills the disk immediately except for `left` bytes.
+    /// Fills the disk in one step, so that only `left` bytes stay free.
     pub(crate) fn fill(&self, left: u64) {
         let file = fs::File::options()
             .create(true)
             .append(true)
             .open(self.filler());
-        let file = file.expect("made");
+        let file = file.expect("it can be created");
         // other processes may write at the same time, so less than `left` may remain
-        while self.free() > left {
+        while self.free_bytes() > left {
             let size = file.metadata().expect("the file can be queried").len();
             let flags = rustix::fs::FallocateFlags::empty();
-            let more = self.free().saturating_sub(left) / 4096 * 4096;
+            let more = self.free_bytes().saturating_sub(left) / 4096 * 4096;
             if more == 0 || rustix::fs::fallocate(&file, flags, size, more).is_err() {
                 return;
             }
         }
     }
 
-    fn free_space(&self) {
-        fs::remove_file(self.filler()).expect("there");
+    fn remove_filler(&self) {
+        fs::remove_file(self.filler()).expect("it exists");
     }
 }
 
@@ -176,7 +176,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     assert!(has_config(&api, 1, 100_000).await, "reads still work");
     let (status, _) = api.get("/api/v1/configurations/c2").await;
     assert_eq!(status, StatusCode::NOT_FOUND, "the change was rejected");
-    disk.free_space();
+    disk.remove_filler();
     assert_eq!(put(&api, 2, 100).await, Some(StatusCode::CREATED));
     assert_eq!(storage(&api).await.0, "ok");
     assert!(process.ended().is_none());
@@ -188,7 +188,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
         printed.contains("free disk space before the start"),
         "{printed}"
     );
-    disk.free_space();
+    disk.remove_filler();
     let (_process, api) = disk.ready().await;
     assert!(has_config(&api, 1, 100_000).await && has_config(&api, 2, 100).await);
 }
@@ -233,7 +233,7 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     let stop = Arc::new(AtomicBool::new(false));
     let clients = (0..4).map(|first| tokio::spawn(load(api.clone(), first, stop.clone())));
     let clients: Vec<_> = clients.collect();
-    eventually("some load", SOON, async || {
+    eventually("some load", TIMEOUT, async || {
         let request = api.request(Method::GET, "/api/v1/configurations?limit=1000");
         let found: Value = request.send().await.ok()?.json().await.ok()?;
         (found["items"].as_array()?.len() > 8).then_some(())
@@ -256,7 +256,7 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
         acknowledged.extend(client.await.expect("the client ends"));
     }
     assert!(acknowledged.len() > 4, "{acknowledged:?}");
-    disk.free_space();
+    disk.remove_filler();
     let (_process, api) = disk.ready().await;
     for n in acknowledged {
         assert!(has_config(&api, n, BYTES).await, "lost c{n}");

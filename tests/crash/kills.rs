@@ -18,7 +18,7 @@ use super::process::{Api, Process};
 
 const CLIENTS: usize = 4;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -50,8 +50,8 @@ async fn load_and_kill(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_kills_lose_nothing() {
-    let seed = number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    let kills = usize::try_from(number("AMPORA_KILLS").unwrap_or(20)).expect("small");
+    let seed = env_number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
+    let kills = usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("small");
     println!("AMPORA_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a directory");

@@ -55,7 +55,7 @@ pub(crate) struct WriteResults {
     /// Dispatches by idempotency key.
     pub(crate) dispatches: BTreeMap<String, String>,
     /// The key of a dispatch without a response.
-    pub(crate) open: Option<String>,
+    pub(crate) pending_key: Option<String>,
     next: u64,
     uploads: u64,
     priority: i64,
@@ -116,8 +116,8 @@ impl Client {
         let name = format!("g{}-{}", self.name, self.rng.random_range(0..5));
         self.results.priority += 1;
         let priority = self.results.priority;
-        let known = self.results.groups.entry(name.clone()).or_insert((0, 0));
-        known.1 = priority;
+        let priorities = self.results.groups.entry(name.clone()).or_insert((0, 0));
+        priorities.1 = priority;
         let response = api
             .request(Method::PUT, &format!("/api/v1/groups/{name}"))
             .json(&json!({"selector": "env=prod", "priority": priority}))
@@ -126,23 +126,23 @@ impl Client {
             .ok()?;
         let (status, created) = complete_response(response).await?;
         assert!(status.is_success(), "{status} {created}");
-        known.0 = priority;
+        priorities.0 = priority;
         Some(())
     }
 
     async fn dispatch(&mut self, api: &Api) -> Option<()> {
         self.results.next += 1;
         let key = format!("d{}-{}", self.name, self.results.next);
-        self.results.open = Some(key.clone());
+        self.results.pending_key = Some(key.clone());
         let id = create_dispatch(api, &key).await?;
         self.results.dispatches.insert(key, id);
-        self.results.open = None;
+        self.results.pending_key = None;
         Some(())
     }
 
     /// Repeats the request without a response. The same key must not create a second dispatch.
     pub(crate) async fn retry(&mut self, api: &Api) {
-        if let Some(key) = self.results.open.take() {
+        if let Some(key) = self.results.pending_key.take() {
             let id = create_dispatch(api, &key).await.expect("the node responds");
             self.results.dispatches.insert(key, id);
         }
@@ -186,13 +186,13 @@ pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
             );
         }
     }
-    for (name, (acknowledged, asked)) in &results.groups {
+    for (name, (acknowledged, requested)) in &results.groups {
         let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
         if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
             assert_eq!(status, StatusCode::OK, "lost {name}");
             let priority = found["priority"].as_i64().expect("a number");
             assert!(
-                (*acknowledged..=*asked).contains(&priority),
+                (*acknowledged..=*requested).contains(&priority),
                 "{name}: {priority}"
             );
         }

@@ -39,7 +39,7 @@ pub(crate) fn program() -> &'static str {
 
 /// Returns the arguments to serve `data` on free ports.
 pub(crate) fn serve_args(data: &Path) -> Vec<String> {
-    let data = data.to_str().expect("a path of text");
+    let data = data.to_str().expect("a UTF-8 path");
     let args = ["serve", "--data-dir", data];
     let ports = ["opamp.listen=127.0.0.1:0", "admin.listen=127.0.0.1:0"];
     let sets = ports.iter().flat_map(|set| ["--set", set]);

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::support::Running;
 
 /// Time limit for a condition.
-const WITHIN: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the absolute path of a file of this repository.
 fn source(path: &str) -> PathBuf {
@@ -39,7 +39,7 @@ fn output(command: &mut Command) -> Result<String, String> {
 fn wait_for(what: &str, mut is_met: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_met() {
-        assert!(began.elapsed() < WITHIN, "not reached: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not reached: {what}");
         std::thread::park_timeout(Duration::from_millis(500));
     }
 }

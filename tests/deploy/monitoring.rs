@@ -1,7 +1,7 @@
-//! A real Prometheus scrapes three nodes while they get into every kind of trouble that has an alert.
+//! A real Prometheus scrapes three nodes while the test causes the condition of every alert.
 //!
-//! The rules run without `for`, with shorter ranges and with the thresholds of [`SCALED`]. The tests of promtool cover
-//! the original numbers.
+//! The rules run without `for`, with shorter ranges and with the thresholds of [`SCALED_DOWN`]. The tests of
+//! promtool cover the original numbers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +21,7 @@ const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/ampora.json");
 
 /// Parts of the rules that would take a large fleet or a long time, and their replacements.
-const SCALED: [(&str, &str); 9] = [
+const SCALED_DOWN: [(&str, &str); 9] = [
     ("[5m]", "[10s]"),
     ("> 3e9\n", "> 1e7\n"),
     ("> 1000\n", "> 3\n"),
@@ -47,7 +47,7 @@ impl Prometheus {
         let mut rules: String = lines
             .filter(|line| !line.trim().starts_with("for:"))
             .collect();
-        for (original, scaled) in SCALED {
+        for (original, scaled) in SCALED_DOWN {
             assert!(rules.contains(original), "{original}");
             rules = rules.replace(original, scaled);
         }
@@ -82,11 +82,13 @@ impl Prometheus {
             json!([{"targets": targets}]).to_string(),
         )
         .unwrap();
-        wait_for("three nodes are scraped", || self.finds("sum(up) == 3"));
+        wait_for("three nodes are scraped", || {
+            self.has_result("sum(up) == 3")
+        });
     }
 
     /// Returns whether a query has a result.
-    fn finds(&self, query: &str) -> bool {
+    fn has_result(&self, query: &str) -> bool {
         let mut curl = Command::new("curl");
         curl.args([
             "--noproxy",
@@ -100,30 +102,30 @@ impl Prometheus {
     }
 
     fn has_fired(&self, alert: &str) -> bool {
-        self.finds(&format!(
+        self.has_result(&format!(
             "ALERTS{{alertname='Ampora{alert}', alertstate='firing'}}[1h]"
         ))
     }
 
-    fn fires(&self, alerts: &[&str]) {
+    fn wait_for_alerts(&self, alerts: &[&str]) {
         for alert in alerts {
             wait_for(alert, || self.has_fired(alert));
         }
     }
 
     /// Checks that the alerts fire after `cause`, and not before.
-    fn fires_after<T>(&self, alerts: &[&str], cause: impl FnOnce() -> T) -> T {
+    fn assert_fires_after<T>(&self, alerts: &[&str], cause: impl FnOnce() -> T) -> T {
         for alert in alerts {
             assert!(!self.has_fired(alert), "{alert} fired without a cause");
         }
         let result = cause();
-        self.fires(alerts);
+        self.wait_for_alerts(alerts);
         result
     }
 }
 
 /// Returns the names of alerts that follow `prefix` in a text.
-fn names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
+fn alert_names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let rests = text.split(prefix).skip(1);
     rests
         .filter_map(|rest| rest.split(['\n', ',', '`']).next())
@@ -150,13 +152,13 @@ fn agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
 fn every_alert_has_a_unit_test_and_a_runbook_line() {
     let tests = source("deploy/prometheus/ampora-rules-test.yml");
     output(Command::new("promtool").args(["test", "rules"]).arg(&tests)).unwrap();
-    let alerts = names(RULES, "alert: Ampora");
+    let alerts = alert_names(RULES, "alert: Ampora");
     assert_eq!(
-        names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"),
+        alert_names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"),
         alerts
     );
     let runbook = fs::read_to_string(source("docs/monitoring.md")).unwrap();
-    assert_eq!(names(&runbook, "\n| `Ampora"), alerts);
+    assert_eq!(alert_names(&runbook, "\n| `Ampora"), alerts);
 }
 
 #[test]
@@ -171,11 +173,11 @@ fn every_alert_fires_and_every_panel_has_data() {
         "backup.interval_seconds=10",
         "rollout.webhook_url=http://127.0.0.1:1/",
     ]);
-    prometheus.fires(&["NotScraped"]);
+    prometheus.wait_for_alerts(&["NotScraped"]);
     prometheus.scrape(&cluster);
     let region = Cluster::of_one();
     crate::regions::connect(&region, "eu", &cluster, &json!({"name": "us"}));
-    prometheus.fires_after(&["RegionUnreachable"], || drop(region));
+    prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trouble_with_agents(&prometheus, &cluster);
     trouble_with_postgres(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
@@ -187,31 +189,31 @@ fn every_alert_fires_and_every_panel_has_data() {
             .replace("$job", "ampora")
             .replace("$namespace", "");
         wait_for(&query, || {
-            prometheus.finds(&query.replace("$__rate_interval", "1h"))
+            prometheus.has_result(&query.replace("$__rate_interval", "1h"))
         });
     }
     trouble_with_nodes(&prometheus, &mut cluster);
-    prometheus.fires(&Vec::from_iter(names(RULES, "alert: Ampora")));
+    prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
 }
 
 fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
-    let full = prometheus.fires_after(&["NodeFull", "MessagesRejected"], || {
+    let full = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
         agents(
             cluster,
             1,
             "--count 22 --profile refusing --label conf=edge --seed 1",
         )
     });
-    prometheus.fires_after(
+    prometheus.assert_fires_after(
         &["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"],
         || cluster.assign(1, "edge", "bad: simulate-bad\n"),
     );
     cluster.assign(1, "edge", "good: 1\n");
-    prometheus.fires_after(&["AgentsUnhealthy"], || {
+    prometheus.assert_fires_after(&["AgentsUnhealthy"], || {
         agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
     });
-    prometheus.fires_after(&["AgentsLost"], || drop(full));
-    prometheus.fires_after(&["DispatchesMissAgents"], || {
+    prometheus.assert_fires_after(&["AgentsLost"], || drop(full));
+    prometheus.assert_fires_after(&["DispatchesMissAgents"], || {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
         cluster.run(1, &Vec::from_iter(line.split(' ')))
     });
@@ -229,18 +231,18 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
 
 fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
     let _agents = agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
-    prometheus.fires(&["FleetChatty"]);
+    prometheus.wait_for_alerts(&["FleetChatty"]);
     sql_at(
         url,
         "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.2); RETURN NULL; END'; \
          CREATE TRIGGER slow BEFORE INSERT OR UPDATE ON history_cursor EXECUTE FUNCTION slow()",
     );
-    prometheus.fires(&["PostgresSlow"]);
+    prometheus.wait_for_alerts(&["PostgresSlow"]);
     postgres.kill();
     wait_for("history is degraded", || {
-        prometheus.finds("ALERTS{alertname='AmporaNodeDegraded', part='history'}")
+        prometheus.has_result("ALERTS{alertname='AmporaNodeDegraded', part='history'}")
     });
-    prometheus.fires(&["HistoryDelayed"]);
+    prometheus.wait_for_alerts(&["HistoryDelayed"]);
     postgres.start_again();
     // An older copy of the database lacks events that have left the spool.
     wait_for("HistoryLost", || {
@@ -253,12 +255,12 @@ fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &
 }
 
 fn trouble_with_nodes(prometheus: &Prometheus, cluster: &mut Cluster) {
-    let place = cluster.kill_in_place(1);
+    let addresses = cluster.kill_in_place(1);
     wait_for("a node is down", || {
-        prometheus.finds("ALERTS{alertname='AmporaNodeDown'}")
+        prometheus.has_result("ALERTS{alertname='AmporaNodeDown'}")
     });
-    prometheus.fires(&["LeaseFlapping"]);
-    prometheus.fires_after(&["CertificateExpires"], || {
+    prometheus.wait_for_alerts(&["LeaseFlapping"]);
+    prometheus.assert_fires_after(&["CertificateExpires"], || {
         let pair = Authority::new().sign(2020);
         for (name, content) in [
             ("cert.pem", &*pair.certificate),
@@ -270,24 +272,26 @@ fn trouble_with_nodes(prometheus: &Prometheus, cluster: &mut Cluster) {
         ] {
             fs::write(cluster.home_of(1).join(name), content).unwrap();
         }
-        cluster.start_in_place(&place);
+        cluster.start_in_place(&addresses);
     });
 
-    cluster.three_voters(2);
+    cluster.wait_for_three_voters(2);
     cluster.kill(1);
     let lagging = "ALERTS{alertname='AmporaReplicationLagging', peer='1'}";
     let mut groups = 0..;
     wait_for("the dead node lags", || {
-        cluster.put(2, &format!("group-{}", groups.next().unwrap()));
-        prometheus.finds(lagging)
+        cluster.put_group(2, &format!("group-{}", groups.next().unwrap()));
+        prometheus.has_result(lagging)
     });
     cluster.run(2, &["cluster", "remove", "1"]);
-    wait_for("a removed node does not lag", || !prometheus.finds(lagging));
+    wait_for("a removed node does not lag", || {
+        !prometheus.has_result(lagging)
+    });
 
     // The leader remains, and has no quorum.
     let follower = if cluster.leader(2) == 2 { 3 } else { 2 };
     cluster.node(follower).signal(Signal::SIGSTOP);
     wait_for("there is no leader", || {
-        prometheus.finds("ALERTS{alertname='AmporaNoLeader'}")
+        prometheus.has_result("ALERTS{alertname='AmporaNoLeader'}")
     });
 }

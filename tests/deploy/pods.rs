@@ -24,7 +24,7 @@ pub(super) struct Pods {
     pub(super) secrets: Value,
     domain: &'static str,
     home: TempDir,
-    /// The namespace of the bridge, and the prefix of those of the pods.
+    /// The name of the bridge's network namespace. The names of the pods' namespaces start with it.
     network: String,
     /// The address and process of each running pod.
     running: BTreeMap<usize, (String, Running)>,
@@ -52,13 +52,13 @@ impl Pods {
         ip(&format!("netns add {network}"));
         ip(&format!("-n {network} link add name hub up type bridge"));
         for pod in 0..PODS {
-            let own = format!("{network}-{pod}");
-            ip(&format!("netns add {own}"));
+            let namespace = format!("{network}-{pod}");
+            ip(&format!("netns add {namespace}"));
             ip(&format!(
-                "-n {network} link add pod{pod} up master hub type veth peer eth0 netns {own}"
+                "-n {network} link add pod{pod} up master hub type veth peer eth0 netns {namespace}"
             ));
-            ip(&format!("-n {own} link set eth0 up"));
-            ip(&format!("-n {own} link set lo up"));
+            ip(&format!("-n {namespace} link set eth0 up"));
+            ip(&format!("-n {namespace} link set lo up"));
         }
         Self {
             release,
@@ -115,7 +115,7 @@ impl Pods {
         let set = self.release.spec("StatefulSet");
         let name = text(&set["serviceName"]);
         let service = &self.release.find("Service", name).expect("a service")["spec"];
-        // Otherwise, Kubernetes would neither start nor name pods before others are ready.
+        // Without these settings, Kubernetes starts pods one by one and publishes DNS names only for ready pods.
         assert_eq!(set["podManagementPolicy"], "Parallel");
         assert!(service["clusterIP"] == "None" && service["publishNotReadyAddresses"] == true);
         let lines = self.running.iter().map(|(pod, (address, _))| {
@@ -176,9 +176,9 @@ impl Pods {
             let value = if variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name" {
                 format!("prod-ampora-{pod}")
             } else {
-                let given = text(&variable["value"]).to_owned();
-                variables.iter().fold(given, |given, (name, value)| {
-                    given.replace(&format!("$({name})"), value)
+                let template = text(&variable["value"]).to_owned();
+                variables.iter().fold(template, |template, (name, value)| {
+                    template.replace(&format!("$({name})"), value)
                 })
             };
             variables.insert(text(&variable["name"]), value);
@@ -209,7 +209,7 @@ impl Pods {
     }
 
     /// Returns whether a probe of the manifest succeeds.
-    pub(super) fn passes(&self, pod: usize, probe: &str) -> bool {
+    pub(super) fn passes_probe(&self, pod: usize, probe: &str) -> bool {
         let container = &self.spec()["containers"][0];
         let get = &container[probe]["httpGet"];
         let port = items(&container["ports"])

@@ -1,4 +1,4 @@
-//! The pods of the chart form one cluster and keep it, whichever of them loses its disk.
+//! The chart's pods form a single cluster, which survives the loss of any pod's disk.
 
 use serde_json::{Value, json};
 
@@ -6,11 +6,13 @@ use super::chart::{EVERYTHING, MINIMAL, Release};
 use super::pods::Pods;
 use super::{items, wait_for};
 
-/// Waits until the first `count` pods are ready and are the only members, all of them voters.
-fn formed(pods: &Pods, count: usize) {
+/// Waits until the first `count` pods form a cluster that accepts writes.
+///
+/// Each pod must pass its probes and report exactly `count` members, all of them live voters.
+fn wait_for_cluster(pods: &Pods, count: usize) {
     for pod in 0..count {
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
-            wait_for(probe, || pods.passes(pod, probe));
+            wait_for(probe, || pods.passes_probe(pod, probe));
         }
         wait_for("all members are live voters", || {
             let status = pods.exec(pod, "cluster status -o json").expect("a status");
@@ -27,13 +29,14 @@ fn formed(pods: &Pods, count: usize) {
     });
 }
 
-fn waits(pods: &Pods, pod: usize, reason: &str) {
+/// Waits until a pod logs that it is waiting for its seeds because of `reason`, then checks that it is not ready.
+fn assert_waiting_for_seeds(pods: &Pods, pod: usize, reason: &str) {
     wait_for(reason, || {
         let log = pods.log(pod);
         log.lines()
             .any(|line| line.contains("waiting for its seeds") && line.contains(reason))
     });
-    assert!(!pods.passes(pod, "readinessProbe"));
+    assert!(!pods.passes_probe(pod, "readinessProbe"));
 }
 
 #[test]
@@ -42,47 +45,47 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     for pod in [2, 0, 1] {
         pods.start(pod);
     }
-    formed(&pods, 3);
+    wait_for_cluster(&pods, 3);
     pods.exec(1, "groups put kept --selector a=b").unwrap();
     for pod in [0, 2] {
         pods.lose_disk(pod);
         pods.start(pod);
-        formed(&pods, 3);
+        wait_for_cluster(&pods, 3);
         pods.exec(pod, "groups show kept").unwrap();
     }
     let audit = pods.exec(1, "audit list --limit 1000").unwrap();
     assert_eq!(audit.matches("node.remove").count(), 2, "{audit}");
 
-    // The first pod must not found a second cluster while the others are away.
+    // The first pod must not create a second cluster while the other pods are down.
     pods.kill(1);
     pods.kill(2);
     pods.lose_disk(0);
     pods.start(0);
-    waits(&pods, 0, "prod-ampora-2");
+    assert_waiting_for_seeds(&pods, 0, "prod-ampora-2");
     pods.start(1);
     wait_for("a member without a quorum is alive", || {
-        pods.passes(1, "startupProbe")
+        pods.passes_probe(1, "startupProbe")
     });
     pods.start(2);
-    formed(&pods, 3);
+    wait_for_cluster(&pods, 3);
     pods.exec(0, "groups show kept").unwrap();
 
     pods.exec(0, "backup save /var/lib/ampora/backup").unwrap();
     let backup = std::fs::read(pods.path(0, "volume/backup")).unwrap();
 
-    // Two empty pods must not outvote the last copy of the data.
+    // Two pods with empty disks must not outvote the only pod that still has the data.
     pods.lose_disk(0);
     pods.lose_disk(1);
     pods.start(0);
     pods.start(1);
-    waits(&pods, 0, "no quorum");
+    assert_waiting_for_seeds(&pods, 0, "no quorum");
     pods.exec(2, "groups show kept").unwrap();
     pods.exec(2, "audit list").unwrap();
 
     for pod in 0..3 {
         pods.lose_disk(pod);
     }
-    // The backup records that node 1 was removed.
+    // Restore the backup on the first pod. The backup records that node 1 was removed.
     pods.write_volumes(0);
     std::fs::write(pods.path(0, "root/backup"), backup).unwrap();
     pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data")
@@ -90,15 +93,15 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     for pod in 0..3 {
         pods.start(pod);
     }
-    formed(&pods, 3);
+    wait_for_cluster(&pods, 3);
     pods.exec(1, "groups show kept").unwrap();
 }
 
 #[test]
 fn one_pod_with_tls_grows_to_three_and_refuses_another_secret() {
-    let one = Release::render(&format!("{EVERYTHING} --set replicas=1"));
-    assert!(one.find("PodDisruptionBudget", "prod-ampora").is_none());
-    let mut pods = Pods::new(one, "example.internal");
+    let release = Release::render(&format!("{EVERYTHING} --set replicas=1"));
+    assert!(release.find("PodDisruptionBudget", "prod-ampora").is_none());
+    let mut pods = Pods::new(release, "example.internal");
     let pair = rcgen::generate_simple_self_signed(["ampora.example.com".to_owned()]).unwrap();
     pods.secrets = json!({
         "own": {"secret": "a".repeat(32)},
@@ -107,7 +110,7 @@ fn one_pod_with_tls_grows_to_three_and_refuses_another_secret() {
         "chat": {"url": "http://127.0.0.1/absent"},
     });
     pods.start(0);
-    formed(&pods, 1);
+    wait_for_cluster(&pods, 1);
     let link = pods.exec(0, "dashboard").unwrap();
     assert!(link.contains("https://ampora.example.com/"), "{link}");
     let file = pods.exec(0, "agents onboard --no-wait").unwrap();
@@ -118,9 +121,9 @@ fn one_pod_with_tls_grows_to_three_and_refuses_another_secret() {
     pods.start(1);
     pods.secrets["own"]["secret"] = json!("b".repeat(32));
     pods.start(2);
-    waits(&pods, 2, "compare `cluster.secret`");
+    assert_waiting_for_seeds(&pods, 2, "compare `cluster.secret`");
     pods.kill(2);
     pods.secrets["own"]["secret"] = json!("a".repeat(32));
     pods.start(2);
-    formed(&pods, 3);
+    wait_for_cluster(&pods, 3);
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::fleet::Fleet;
 use super::setup::setting;
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Server, Version};
 
@@ -19,39 +19,39 @@ const AGENTS: usize = 30;
 const EXPORT: &str = "history-export";
 
 /// Returns the holder of the lease and its fence.
-fn lease(all: &Cluster, slot: u64) -> (u64, u64) {
+fn lease(cluster: &Cluster, slot: u64) -> (u64, u64) {
     let mut found = None;
     let path = "/cluster/leases?consistent=true";
-    all.until(slot, path, "a node exports the audit log", |leases| {
+    cluster.until(slot, path, "a node exports the audit log", |leases| {
         let mut leases = leases["items"].as_array()?.iter();
         let lease = leases.find(|lease| lease["name"] == EXPORT && lease["held"] == true)?;
         found = lease["node_id"].as_u64().zip(lease["fence"].as_u64());
         found.map(drop)
     });
-    found.expect("found")
+    found.expect("set by the successful check")
 }
 
 /// Pauses the node that holds the lease. Returns the node, its fence, and a running node.
-fn freeze_holder(all: &Cluster) -> (u64, u64, u64) {
-    eventually("the holder of the lease is paused", SOON, || {
-        let (node, fence) = lease(all, 1);
-        let other = all.other(node);
-        all.node(node).signal(Signal::SIGSTOP);
+fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
+    eventually("the holder of the lease is paused", TIMEOUT, || {
+        let (node, fence) = lease(cluster, 1);
+        let other = cluster.other_node(node);
+        cluster.node(node).signal(Signal::SIGSTOP);
         // the node may have lost the lease a moment ago
-        let leases = all.get(other, "/cluster/leases");
+        let leases = cluster.get(other, "/cluster/leases");
         let mut leases = leases["items"].as_array()?.iter();
         let lease = leases.find(|lease| lease["name"] == EXPORT)?;
         if lease["node_id"] == node && lease["fence"] == fence {
             return Some((node, fence, other));
         }
-        all.node(node).signal(Signal::SIGCONT);
+        cluster.node(node).signal(Signal::SIGCONT);
         None
     })
 }
 
 /// Returns the number of audit records.
-fn records(all: &Cluster, slot: u64) -> u64 {
-    let newest = all.get(slot, "/audit?limit=1");
+fn records(cluster: &Cluster, slot: u64) -> u64 {
+    let newest = cluster.get(slot, "/audit?limit=1");
     newest["items"][0]["seq"].as_u64().expect("a number")
 }
 
@@ -64,49 +64,49 @@ fn each_record_is_written_once_while_the_lease_changes() {
         database: &database,
     };
     let url = setting(&database.url);
-    let all = Cluster::three_with(&[&url, "dispatch.ownership_ttl_seconds=4"]);
-    let endpoints = [1, 2, 3].map(|slot| all.node(slot).opamp_addr);
+    let cluster = Cluster::three_with(&[&url, "dispatch.ownership_ttl_seconds=4"]);
+    let endpoints = [1, 2, 3].map(|slot| cluster.node(slot).opamp_addr);
     let fleet = Fleet::quiet(AGENTS, &endpoints);
-    let uids = all.agents(1, AGENTS);
+    let uids = cluster.agents(1, AGENTS);
     let fence =
         format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT}'");
-    all.wait_for_export(1);
+    cluster.wait_for_export(1);
     for (round, uid) in uids.iter().take(2).enumerate() {
-        all.write_until(1, &format!("before-{round}"), SOON);
+        cluster.write_until(1, &format!("before-{round}"), TIMEOUT);
         let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-        let (status, accepted) = all.change(1, Method::POST, "/dispatches", &body);
+        let (status, accepted) = cluster.change(1, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         // Freezing the agent's owner during the restart would leave its outcome unknown.
         let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
-        all.until(1, &dispatch, "the restart has succeeded", |view| {
+        cluster.until(1, &dispatch, "the restart has succeeded", |view| {
             (view["counts"]["succeeded"] == 1).then_some(())
         });
-        let so_far = records(&all, 1);
-        eventually("the first holder exports everything", 2 * SOON, || {
+        let so_far = records(&cluster, 1);
+        eventually("the first holder exports everything", 2 * TIMEOUT, || {
             (tables.exist() && tables.verified_audit_records() >= so_far).then_some(())
         });
-        let (holder, before, other) = freeze_holder(&all);
+        let (holder, before, other) = freeze_holder(&cluster);
         for change in 0..CHANGES {
-            all.write_until(other, &format!("group-{round}-{change}"), SOON);
+            cluster.write_until(other, &format!("group-{round}-{change}"), TIMEOUT);
         }
-        let by_then = records(&all, other);
-        eventually("another node continues the export", 2 * SOON, || {
+        let by_then = records(&cluster, other);
+        eventually("another node continues the export", 2 * TIMEOUT, || {
             (tables.verified_audit_records() >= by_then).then_some(())
         });
         assert!(
             tables.number(&fence) > before,
             "the new holder has a newer fence"
         );
-        all.node(holder).signal(Signal::SIGCONT);
-        all.three_voters(other);
-        all.write_until(other, &format!("after-{round}"), SOON);
+        cluster.node(holder).signal(Signal::SIGCONT);
+        cluster.wait_for_three_voters(other);
+        cluster.write_until(other, &format!("after-{round}"), TIMEOUT);
     }
     let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
-    eventually("both restarts", SOON, || {
+    eventually("both restarts", TIMEOUT, || {
         (tables.number(envelopes) == 2).then_some(())
     });
-    eventually("every record", SOON, || {
-        (tables.verified_audit_records() == records(&all, 1)).then_some(())
+    eventually("every record", TIMEOUT, || {
+        (tables.verified_audit_records() == records(&cluster, 1)).then_some(())
     });
     fleet.leave();
 }

@@ -8,7 +8,7 @@ use rcgen::{CertificateParams, KeyPair};
 use super::fleet::Fleet;
 use super::setup::{ExpectedResponses, setting};
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
 use crate::support::{ampora, eventually};
 
@@ -26,16 +26,16 @@ fn migrate(url: &str) -> String {
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.
-fn assert_exports_once(all: &Cluster, tables: &Tables<'_>) {
-    all.wait_for_export(1);
+fn assert_exports_once(cluster: &Cluster, tables: &Tables<'_>) {
+    cluster.wait_for_export(1);
     let before = tables.events("disconnected");
-    let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
-    let uid = all.agents(1, AGENTS).swap_remove(0);
-    all.assert_operational(1, &uid);
+    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
+    let uid = cluster.agents(1, AGENTS).swap_remove(0);
+    cluster.assert_operational(1, &uid);
     fleet.stop();
     tables.until("disconnected", before + AGENTS as u64);
     tables.assert_complete();
-    assert_eq!(all.page(1, &uid, "kind=connected")["complete"], true);
+    assert_eq!(cluster.page(1, &uid, "kind=connected")["complete"], true);
 }
 
 #[test]
@@ -46,20 +46,20 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
     let nodes = [0, 1].map(|_| {
         let url = url.clone();
         thread::spawn(move || {
-            let all = Cluster::one_with(&[&url]);
-            all.wait_for_export(1);
-            all
+            let cluster = Cluster::one_with(&[&url]);
+            cluster.wait_for_export(1);
+            cluster
         })
     });
-    let nodes = nodes.map(|node| node.join().expect("it starts"));
+    let nodes = nodes.map(|node| node.join().expect("the node starts"));
     let versions = "SELECT count(*) = count(DISTINCT version) AND count(*) = max(version) FROM ampora_schema_history";
     assert_eq!(server.sql(&database.name, versions), "t");
     let tables = Tables {
         server,
         database: &database,
     };
-    for all in &nodes {
-        assert_exports_once(all, &tables);
+    for cluster in &nodes {
+        assert_exports_once(cluster, &tables);
     }
     assert!(migrate(&database.url).contains("already"));
 }
@@ -75,11 +75,11 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
     let url = setting(&database.url);
     let mut newest = 0;
     for lineages in 1..=2 {
-        let all = Cluster::one_with(&[&url]);
-        assert_exports_once(&all, &tables);
-        eventually("its audit records are written", 2 * SOON, || {
-            let known = tables.number("SELECT count(DISTINCT lineage) FROM audit_events");
-            (known == lineages).then_some(())
+        let cluster = Cluster::one_with(&[&url]);
+        assert_exports_once(&cluster, &tables);
+        eventually("its audit records are written", 2 * TIMEOUT, || {
+            let count = tables.number("SELECT count(DISTINCT lineage) FROM audit_events");
+            (count == lineages).then_some(())
         });
         // the agents have the same instance UIDs; their latest state must come from the newer cluster, although its
         // fences are smaller
@@ -87,16 +87,16 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
                       (state #>> '{disconnected,order,0}')::bigint";
         eventually(
             "the latest states of its agents are written",
-            2 * SOON,
+            2 * TIMEOUT,
             || {
-                let known =
+                let count =
                     tables.number(&format!("SELECT count(*) {disconnected_sql} > {newest}"));
-                (known == AGENTS as u64).then_some(())
+                (count == AGENTS as u64).then_some(())
             },
         );
         newest = tables
             .number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
-        drop(all);
+        drop(cluster);
         // simulate that leases changed often in the old cluster
         tables.sql("UPDATE history_lease SET fence = fence + 1000");
     }
@@ -116,16 +116,16 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         "INSERT INTO ampora_schema_history SELECT 999, 'later', applied_on, checksum \
          FROM ampora_schema_history WHERE version = 1",
     );
-    let all = Cluster::one_with(&[&setting(&database.url)]);
-    all.wait_for_degraded(1, &["version 999"]);
-    let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
-    let uid = all.agents(1, AGENTS).swap_remove(0);
-    all.assert_operational(1, &uid);
+    let cluster = Cluster::one_with(&[&setting(&database.url)]);
+    cluster.wait_for_degraded(1, &["version 999"]);
+    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
+    let uid = cluster.agents(1, AGENTS).swap_remove(0);
+    cluster.assert_operational(1, &uid);
     let path = format!("/agents/{uid}/history");
-    all.until(1, &path, "the history is available", |page| {
+    cluster.until(1, &path, "the history is available", |page| {
         page["items"][0]["at"].as_str().map(drop)
     });
-    all.wait_for_degraded(1, &["version 999"]);
+    cluster.wait_for_degraded(1, &["version 999"]);
     let history_tables = [
         "agent_status_history",
         "audit_events",
@@ -137,7 +137,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         assert_eq!(rows, 0, "{table}");
     }
     tables.sql("DELETE FROM ampora_schema_history WHERE version = 999");
-    all.wait_for_export(1);
+    cluster.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", AGENTS as u64);
     tables.assert_complete();
@@ -149,16 +149,16 @@ fn a_pooler_is_sufficient_once_the_tables_exist() {
     let database = server.database();
     let pooler = server.pooler("transaction", 4);
     let url = pooler.url(&database.name);
-    let all = Cluster::one_with(&[&setting(&url)]);
-    let reason = all.wait_for_degraded(1, &["transaction mode"]);
+    let cluster = Cluster::one_with(&[&setting(&url)]);
+    let reason = cluster.wait_for_degraded(1, &["transaction mode"]);
     assert!(reason.contains("ampora migrate"), "{reason}");
     migrate(&database.url);
     let tables = Tables {
         server,
         database: &database,
     };
-    assert_exports_once(&all, &tables);
-    tables.assert_counters_match(&all, 1);
+    assert_exports_once(&cluster, &tables);
+    tables.assert_counters_match(&cluster, 1);
 }
 
 /// Starts a server with a certificate that no client trusts.
@@ -180,13 +180,13 @@ fn with_certificate() -> (Server, Database) {
 fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
     let (server, database) = with_certificate();
     let name = &database.name;
-    let right = server.tcp_url(name);
+    let valid_url = server.tcp_url(name);
     let cases = [
         (
-            right.replace(PASSWORD, "hunter2secret-and-more"),
+            valid_url.replace(PASSWORD, "hunter2secret-and-more"),
             "refuses the connection",
         ),
-        (right.replace(name, "nowhere"), "refuses the connection"),
+        (valid_url.replace(name, "nowhere"), "refuses the connection"),
         (
             format!("postgres://postgres:{PASSWORD}@nowhere.invalid/{name}"),
             "is unavailable",
@@ -195,26 +195,26 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
             format!("postgres://postgres:{PASSWORD}@127.0.0.1:1/{name}"),
             "is unavailable",
         ),
-        (format!("{right}?sslmode=verify-full"), "TLS"),
+        (format!("{valid_url}?sslmode=verify-full"), "TLS"),
         (
-            format!("{right}?sslmode=verify-full&sslrootcert=/nowhere.pem"),
+            format!("{valid_url}?sslmode=verify-full&sslrootcert=/nowhere.pem"),
             "/nowhere.pem",
         ),
     ];
     for (url, reason) in cases {
-        let all = Cluster::one_with(&[&setting(&url)]);
-        all.wait_for_degraded(1, &[reason]);
-        let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
-        let uid = all.agents(1, AGENTS).swap_remove(0);
-        all.assert_operational(1, &uid);
-        all.assert_recent_events(1, &uid, ExpectedResponses::Nothing);
+        let cluster = Cluster::one_with(&[&setting(&url)]);
+        cluster.wait_for_degraded(1, &[reason]);
+        let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
+        let uid = cluster.agents(1, AGENTS).swap_remove(0);
+        cluster.assert_operational(1, &uid);
+        cluster.assert_recent_events(1, &uid, ExpectedResponses::Incomplete);
         fleet.stop();
-        all.assert_no_password_logged(1);
+        cluster.assert_no_password_logged(1);
     }
-    let all = Cluster::one_with(&[&setting(&format!("{right}?sslmode=require"))]);
+    let cluster = Cluster::one_with(&[&setting(&format!("{valid_url}?sslmode=require"))]);
     let tables = Tables {
         server: &server,
         database: &database,
     };
-    assert_exports_once(&all, &tables);
+    assert_exports_once(&cluster, &tables);
 }

@@ -3,25 +3,25 @@
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// Waits until all nodes report that a node serves the agent.
-fn wait_for_owner(all: &Cluster, agent: &Agent, slot: u64) {
+fn wait_for_owner(cluster: &Cluster, agent: &Agent, slot: u64) {
     let path = format!("/agents/{}", agent.uid);
     for observer in [1, 2, 3] {
-        all.until(observer, &path, "all nodes report the owner", |view| {
+        cluster.until(observer, &path, "all nodes report the owner", |view| {
             (view["state"] == "connected" && view["owner_node"] == slot).then_some(())
         });
     }
 }
 
 /// Returns all history items from a node, read in small pages, or `None` if a node did not respond in time.
-fn read_all_pages(all: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
+fn read_all_pages(cluster: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
     let mut items = Vec::new();
     let mut next = String::new();
     loop {
-        let page = all.page(slot, uid, &format!("limit=2{next}"));
+        let page = cluster.page(slot, uid, &format!("limit=2{next}"));
         (page["complete"] == true).then_some(())?;
         items.extend(page["items"].as_array()?.iter().cloned());
         let Some(token) = page["continue"].as_str() else {
@@ -33,48 +33,52 @@ fn read_all_pages(all: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
 
 #[test]
 fn all_nodes_return_the_same_history_and_report_missing_parts() {
-    let mut all = Cluster::of_three();
-    let mut agent = Agent::connected("moves", all.node(1).opamp_addr);
+    let mut cluster = Cluster::of_three();
+    let mut agent = Agent::connected("moves", cluster.node(1).opamp_addr);
     agent.hello();
-    wait_for_owner(&all, &agent, 1);
+    wait_for_owner(&cluster, &agent, 1);
     for slot in [2, 3] {
-        agent.connect(all.node(slot).opamp_addr);
+        agent.connect(cluster.node(slot).opamp_addr);
         agent.hello();
-        wait_for_owner(&all, &agent, slot);
+        wait_for_owner(&cluster, &agent, slot);
         agent.report_unhealthy(&format!("seen by {slot}"));
     }
     let uid = agent.uid.to_string();
-    let pages = eventually("all nodes return the same complete history", SOON, || {
-        let first = read_all_pages(&all, 1, &uid)?;
-        let (second, third) = (
-            read_all_pages(&all, 2, &uid)?,
-            read_all_pages(&all, 3, &uid)?,
-        );
-        let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
-        let connected_in_order = of_kind("connected").map(|item| item["node"].as_u64());
-        let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
-        let left = of_kind("disconnected").count() == 2;
-        let has_last_error = of_kind("health").next()?["body"]["last_error"] == "seen by 3";
-        (connected_in_order && left && has_last_error && first == second && first == third)
-            .then_some(first)
-    });
+    let pages = eventually(
+        "all nodes return the same complete history",
+        TIMEOUT,
+        || {
+            let first = read_all_pages(&cluster, 1, &uid)?;
+            let (second, third) = (
+                read_all_pages(&cluster, 2, &uid)?,
+                read_all_pages(&cluster, 3, &uid)?,
+            );
+            let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
+            let connected_in_order = of_kind("connected").map(|item| item["node"].as_u64());
+            let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
+            let left = of_kind("disconnected").count() == 2;
+            let has_last_error = of_kind("health").next()?["body"]["last_error"] == "seen by 3";
+            (connected_in_order && left && has_last_error && first == second && first == third)
+                .then_some(first)
+        },
+    );
     let path = format!("/agents/{uid}/history?limit=1000");
     let whole = json!(pages);
-    let wait_for_full_history = |all: &Cluster, what: &str| {
-        all.until(2, &path, what, |page| {
+    let wait_for_full_history = |cluster: &Cluster, what: &str| {
+        cluster.until(2, &path, what, |page| {
             (page["complete"] == true && page["items"] == whole).then_some(())
         });
     };
-    wait_for_full_history(&all, "the complete history in one page");
+    wait_for_full_history(&cluster, "the complete history in one page");
 
-    all.kill(1);
+    cluster.kill(1);
     let of_others = pages.iter().filter(|item| item["node"] != 1);
     let left = json!(of_others.collect::<Vec<_>>());
-    all.until(2, &path, "the part of the other nodes", |page| {
+    cluster.until(2, &path, "the part of the other nodes", |page| {
         // a page is not complete while a node is unavailable
         assert_eq!(page["complete"], false, "{page}");
         (page["items"] == left).then_some(())
     });
-    all.start_again(1);
-    wait_for_full_history(&all, "the complete history again");
+    cluster.start_again(1);
+    wait_for_full_history(&cluster, "the complete history again");
 }

@@ -8,7 +8,7 @@ use super::fleet::Fleet;
 use super::setup::{ExpectedResponses, setting};
 use super::tables::{Tables, dropped};
 use super::wire::Wire;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
 
@@ -33,28 +33,28 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
     /// Causes the problem while agents send reports, then ends it.
     fn run(self) {
         let (tables, agents) = (self.tables, agents());
-        let all = Cluster::one_with(self.settings);
-        let fleet = Fleet::chatty(agents, &[all.node(1).opamp_addr]);
+        let cluster = Cluster::one_with(self.settings);
+        let fleet = Fleet::chatty(agents, &[cluster.node(1).opamp_addr]);
         tables.until("connected", agents as u64);
-        all.wait_for_export(1);
-        let uids = all.agents(1, agents);
+        cluster.wait_for_export(1);
+        let uids = cluster.agents(1, agents);
 
         let outage = (self.begin)();
-        all.wait_for_degraded(1, self.reasons);
-        all.assert_operational(1, &uids[0]);
-        all.assert_recent_events(1, &uids[1], self.responses);
-        all.wait_for_degraded(1, self.reasons);
+        cluster.wait_for_degraded(1, self.reasons);
+        cluster.assert_operational(1, &uids[0]);
+        cluster.assert_recent_events(1, &uids[1], self.responses);
+        cluster.wait_for_degraded(1, self.reasons);
         (self.end)(outage);
 
-        all.wait_for_export(1);
+        cluster.wait_for_export(1);
         assert_eq!(fleet.summary().restarts, 1);
         fleet.stop();
         tables.until("disconnected", agents as u64);
-        tables.assert_counters_match(&all, 1);
+        tables.assert_counters_match(&cluster, 1);
         tables.assert_complete();
-        let page = all.page(1, &uids[0], "kind=connected,disconnected");
+        let page = cluster.page(1, &uids[0], "kind=connected,disconnected");
         assert_eq!(page["complete"], true, "{page}");
-        all.assert_no_password_logged(1);
+        cluster.assert_no_password_logged(1);
     }
 }
 
@@ -78,7 +78,7 @@ fn stopped_and_started_again() {
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.stop(),
         reasons: &UNAVAILABLE,
-        responses: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Incomplete,
         end: |()| server.start_again(),
     };
     outage.run();
@@ -87,12 +87,12 @@ fn stopped_and_started_again() {
 #[test]
 fn stopped_while_no_agent_reports() {
     let (server, database) = over_tcp(&[]);
-    let all = Cluster::one_with(&[&setting(&server.tcp_url(&database.name))]);
-    all.wait_for_export(1);
+    let cluster = Cluster::one_with(&[&setting(&server.tcp_url(&database.name))]);
+    cluster.wait_for_export(1);
     server.stop();
-    all.wait_for_degraded(1, &UNAVAILABLE);
+    cluster.wait_for_degraded(1, &UNAVAILABLE);
     server.start_again();
-    all.wait_for_export(1);
+    cluster.wait_for_export(1);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn killed_and_started_again() {
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.kill(),
         reasons: &UNAVAILABLE,
-        responses: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Incomplete,
         end: |()| server.start_again(),
     };
     outage.run();
@@ -117,7 +117,7 @@ fn frozen() {
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.freeze(),
         reasons: &["did not respond", "is unavailable", "are in use"],
-        responses: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Incomplete,
         end: |()| server.thaw(),
     };
     outage.run();
@@ -134,7 +134,7 @@ fn disconnected() {
         settings: &[&setting(&url)],
         begin: || wire.cut(),
         reasons: &UNAVAILABLE,
-        responses: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Incomplete,
         end: |()| wire.reconnect(),
     };
     outage.run();
@@ -152,7 +152,7 @@ fn locked_by_another_client_with_one_connection_in_the_pool() {
         ],
         begin: || server.hold(&database.name, lock),
         reasons: &["lock", "are in use"],
-        responses: ExpectedResponses::Perhaps,
+        responses: ExpectedResponses::Either,
         end: drop,
     };
     outage.run();
@@ -172,7 +172,7 @@ fn disk_is_full() {
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.fill(),
         reasons: &["No space left"],
-        responses: ExpectedResponses::All,
+        responses: ExpectedResponses::Complete,
         end: |()| server.empty(),
     };
     outage.run();
@@ -183,7 +183,7 @@ const SPOOL_BYTES: u64 = 16 << 20;
 const SPOOL_BYTES_PER_AGENT: u64 = 80_000;
 
 /// A spool may exceed its limit by this much, because its size is only checked periodically.
-const ABOVE_BYTES: u64 = 12 << 20;
+const OVERSHOOT_BYTES: u64 = 12 << 20;
 
 /// Size of the configuration that each agent reports every ten seconds.
 const EFFECTIVE_BYTES: usize = 32 * 1024;
@@ -194,24 +194,24 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     let (tables, agents) = (tables(&server, &database), agents());
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let small = format!("history.spool_max_bytes={cap}");
-    let all = Cluster::one_with(&[&setting(&server.tcp_url(&database.name)), &small]);
-    let fleet = Fleet::with_large_configs(agents, &[all.node(1).opamp_addr], EFFECTIVE_BYTES);
-    all.wait_for_export(1);
+    let cluster = Cluster::one_with(&[&setting(&server.tcp_url(&database.name)), &small]);
+    let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
+    cluster.wait_for_export(1);
     server.stop();
-    all.wait_for_degraded(1, &UNAVAILABLE);
-    eventually("the spool is full", 2 * SOON, || {
-        (dropped(&all, 1, "collapsed") > 0.0).then_some(())
+    cluster.wait_for_degraded(1, &UNAVAILABLE);
+    eventually("the spool is full", 2 * TIMEOUT, || {
+        (dropped(&cluster, 1, "collapsed") > 0.0).then_some(())
     });
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
-    let most = (cap + ABOVE_BYTES) as f64;
+    let bytes_max = (cap + OVERSHOOT_BYTES) as f64;
     for _ in 0..20 {
-        let bytes = all.metric(1, "ampora_history_spool_bytes");
-        assert!(bytes < most, "{bytes}");
-        all.wait_for_degraded(1, &UNAVAILABLE);
+        let bytes = cluster.metric(1, "ampora_history_spool_bytes");
+        assert!(bytes < bytes_max, "{bytes}");
+        cluster.wait_for_degraded(1, &UNAVAILABLE);
     }
     server.start_again();
-    all.wait_for_export(1);
+    cluster.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", agents as u64);
-    tables.assert_counters_match(&all, 1);
+    tables.assert_counters_match(&cluster, 1);
 }

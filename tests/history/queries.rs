@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::setup::{LastObserved, setting};
 use super::tables::Tables;
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Server, Version};
 
@@ -28,16 +28,16 @@ impl Agent {
 
 /// Connects an agent that receives a configuration, reports a problem, changes its labels and disconnects. Returns
 /// its instance UID.
-fn run_agent_lifecycle(all: &Cluster) -> String {
-    let hash = all.assign(1, "asked", "first: 1\n");
-    let mut agent = Agent::connected("asked", all.node(1).opamp_addr);
+fn run_agent_lifecycle(cluster: &Cluster) -> String {
+    let hash = cluster.assign(1, "asked", "first: 1\n");
+    let mut agent = Agent::connected("asked", cluster.node(1).opamp_addr);
     agent.hello();
-    agent.offered(1);
+    agent.wait_for_offers(1);
     agent.apply();
     agent.report_unhealthy("no space, token=abcdefgh12345678");
     agent.report_label("else");
     let uid = agent.uid.to_string();
-    all.until(
+    cluster.until(
         1,
         &format!("/agents/{uid}"),
         "the node has everything that was reported",
@@ -48,12 +48,12 @@ fn run_agent_lifecycle(all: &Cluster) -> String {
         },
     );
     drop(agent);
-    eventually("the disconnect is in the history", SOON, || {
+    eventually("the disconnect is in the history", TIMEOUT, || {
         let (status, page) =
-            all.try_request(1, Method::GET, &format!("/agents/{uid}/history"), None);
+            cluster.try_request(1, Method::GET, &format!("/agents/{uid}/history"), None);
         (status == 200 && page["items"][0]["kind"] == "disconnected").then_some(())
     });
-    assert_all_events(all, &uid, &hash);
+    assert_all_events(cluster, &uid, &hash);
     uid
 }
 
@@ -63,14 +63,17 @@ fn items(page: &Value) -> Vec<Value> {
 }
 
 /// Returns the items of one kind.
-fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
-    all.iter().filter(|item| item["kind"] == kind).collect()
+fn of_kind<'a>(items: &'a [Value], kind: &str) -> Vec<&'a Value> {
+    items.iter().filter(|item| item["kind"] == kind).collect()
 }
 
 /// Checks that all events are returned, newest first, in the format of the REST API.
-fn assert_all_events(all: &Cluster, uid: &str, hash: &str) {
-    let items = items(&all.page(1, uid, "limit=1000"));
-    assert_eq!(items.last().expect("some")["kind"], "connected");
+fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
+    let items = items(&cluster.page(1, uid, "limit=1000"));
+    assert_eq!(
+        items.last().expect("at least one event")["kind"],
+        "connected"
+    );
     assert_eq!(items[0]["body"]["reason"], "lost");
     let position = |item: &Value| (item["at"].to_string(), item["seq"].as_u64());
     assert!(
@@ -102,13 +105,13 @@ fn assert_all_events(all: &Cluster, uid: &str, hash: &str) {
 }
 
 /// Checks that pages and filters return the same items as the whole list.
-fn check_pages_and_filters(all: &Cluster, uid: &str) {
-    let whole = items(&all.page(1, uid, "limit=1000"));
+fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
+    let whole = items(&cluster.page(1, uid, "limit=1000"));
     for limit in [1, 2, 3] {
         let mut walked = Vec::new();
         let mut next = String::new();
         loop {
-            let page = all.page(1, uid, &format!("limit={limit}{next}"));
+            let page = cluster.page(1, uid, &format!("limit={limit}{next}"));
             walked.extend(items(&page));
             let Some(token) = page["continue"].as_str() else {
                 break;
@@ -128,12 +131,15 @@ fn check_pages_and_filters(all: &Cluster, uid: &str) {
             .iter()
             .filter(|item| kind_names.contains(&item["kind"].as_str().expect("a word")));
         let expected: Vec<_> = expected.cloned().collect();
-        assert_eq!(items(&all.page(1, uid, &format!("kind={kinds}"))), expected);
+        assert_eq!(
+            items(&cluster.page(1, uid, &format!("kind={kinds}"))),
+            expected
+        );
     }
     let middle = whole[whole.len() / 2]["at"].as_str().expect("a time");
     let is_since = |item: &&Value| item["at"].as_str().expect("a time") >= middle;
     let (since, until): (Vec<_>, Vec<_>) = whole.iter().partition(is_since);
-    let query_events = |query: &str| items(&all.page(1, uid, query));
+    let query_events = |query: &str| items(&cluster.page(1, uid, query));
     assert!(query_events(&format!("since={middle}")).iter().eq(since));
     assert!(query_events(&format!("until={middle}")).iter().eq(until));
     let both = format!("since={middle}&until=9999-01-01T00:00:00Z&kind=disconnected");
@@ -141,9 +147,9 @@ fn check_pages_and_filters(all: &Cluster, uid: &str) {
 }
 
 /// Checks that invalid queries are rejected.
-fn check_invalid_queries(all: &Cluster, uid: &str) {
-    let first = all.page(1, uid, "limit=1");
-    let token = first["continue"].as_str().expect("more");
+fn check_invalid_queries(cluster: &Cluster, uid: &str) {
+    let first = cluster.page(1, uid, "limit=1");
+    let token = first["continue"].as_str().expect("a continue token");
     let other = format!("kind=health&limit=1&continue={token}");
     for query in [
         "kind=nonsense",
@@ -157,11 +163,11 @@ fn check_invalid_queries(all: &Cluster, uid: &str) {
         &other,
     ] {
         let path = format!("/agents/{uid}/history?{query}");
-        let (status, response) = all.try_request(1, Method::GET, &path, None);
+        let (status, response) = cluster.try_request(1, Method::GET, &path, None);
         assert_eq!(status, 400, "{query}: {response}");
     }
     let unknown = "/agents/01890000-0000-7000-8000-000000000000/history";
-    let (status, response) = all.try_request(1, Method::GET, unknown, None);
+    let (status, response) = cluster.try_request(1, Method::GET, unknown, None);
     assert_eq!(
         (status, &response["code"]),
         (404, &json!("agent_not_found"))
@@ -169,12 +175,13 @@ fn check_invalid_queries(all: &Cluster, uid: &str) {
 }
 
 /// Checks the output of the command, and that the agent can be removed.
-fn check_forgotten_agent(all: &Cluster, uid: &str) {
-    let (status, response) = all.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
+fn check_forgotten_agent(cluster: &Cluster, uid: &str) {
+    let (status, response) =
+        cluster.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
     assert!(matches!(status, 200 | 204), "{response}");
-    let (status, _) = all.try_request(1, Method::GET, &format!("/agents/{uid}"), None);
+    let (status, _) = cluster.try_request(1, Method::GET, &format!("/agents/{uid}"), None);
     assert_eq!(status, 404);
-    let printed = all.run(1, &["agents", "history", uid]);
+    let printed = cluster.run(1, &["agents", "history", uid]);
     for word in [
         "disconnected",
         "health",
@@ -184,62 +191,62 @@ fn check_forgotten_agent(all: &Cluster, uid: &str) {
     ] {
         assert!(printed.contains(word), "{word}: {printed}");
     }
-    let one = all.run(
+    let one = cluster.run(
         1,
         &["agents", "history", uid, "--kind", "health", "--limit", "1"],
     );
     assert_eq!(one.lines().count(), 2, "a head and a line: {one}");
 }
 
-fn suite(all: &Cluster, settle: impl FnOnce(&str)) {
-    let uid = run_agent_lifecycle(all);
+fn check_queries(cluster: &Cluster, settle: impl FnOnce(&str)) {
+    let uid = run_agent_lifecycle(cluster);
     settle(&uid);
-    check_pages_and_filters(all, &uid);
-    check_invalid_queries(all, &uid);
-    check_forgotten_agent(all, &uid);
-    check_pages_and_filters(all, &uid);
+    check_pages_and_filters(cluster, &uid);
+    check_invalid_queries(cluster, &uid);
+    check_forgotten_agent(cluster, &uid);
+    check_pages_and_filters(cluster, &uid);
 }
 
 #[test]
 fn return_the_history_of_the_node() {
-    suite(&Cluster::of_one(), |_| {});
+    check_queries(&Cluster::of_one(), |_| {});
 }
 
-fn by_postgres(version: Version) {
+fn check_with_postgres(version: Version) {
     let server = Server::shared(version);
     let database = server.database();
-    let all = Cluster::one_with(&[&setting(&database.url)]);
-    all.wait_for_export(1);
+    let cluster = Cluster::one_with(&[&setting(&database.url)]);
+    cluster.wait_for_export(1);
     let tables = Tables {
         server,
         database: &database,
     };
-    suite(&all, |uid| {
+    check_queries(&cluster, |uid| {
         tables.until("disconnected", 1);
-        let kept = items(&all.page(1, uid, "limit=1000")).len();
+        let kept = items(&cluster.page(1, uid, "limit=1000")).len();
         let stored = tables.assert_complete();
         assert_eq!(stored.len(), 1, "{stored:?}");
         let rows = tables.number("SELECT count(*) FROM agent_status_history");
         assert_eq!(rows, kept as u64);
         // the node removes exported events from its spool
         let mut seen = LastObserved((String::new(), 0.0));
-        eventually("the spool is empty", 2 * SOON, || {
+        eventually("the spool is empty", 2 * TIMEOUT, || {
             seen.0 = (
                 tables.sql("SELECT name FROM agent_latest"),
-                all.metric(1, "ampora_history_spool_bytes"),
+                cluster.metric(1, "ampora_history_spool_bytes"),
             );
             (seen.0.0 == uid && seen.0.1 < 1.0).then_some(())
         });
     });
-    tables.assert_counters_match(&all, 1);
+    tables.assert_counters_match(&cluster, 1);
 }
 
 #[test]
 fn return_the_history_in_the_oldest_postgres() {
-    by_postgres(Version::Oldest);
+    check_with_postgres(Version::Oldest);
 }
 
 #[test]
 fn return_the_history_in_the_newest_postgres() {
-    by_postgres(Version::Newest);
+    check_with_postgres(Version::Newest);
 }

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use super::fleet::Fleet;
 use super::setup::setting;
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Database, Listen, Server, Version};
 
@@ -19,40 +19,40 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
         server: &server,
         database: &database,
     };
-    let mut all = Cluster::one_with(&[&setting(&database.url)]);
-    let fleet = Fleet::chatty(AGENTS, &[all.node(1).opamp_addr]);
+    let mut cluster = Cluster::one_with(&[&setting(&database.url)]);
+    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
     tables.until("connected", AGENTS as u64);
     let before = tables.streams()[0].id.clone();
     // events from now on cannot have been exported before the kill
     server.stop();
-    let uid = all.agents(1, AGENTS).swap_remove(0);
-    let health_page = || all.page(1, &uid, "limit=1000&kind=health");
+    let uid = cluster.agents(1, AGENTS).swap_remove(0);
+    let health_page = || cluster.page(1, &uid, "limit=1000&kind=health");
     let count_before = health_page()["items"].as_array().expect("a list").len();
-    eventually("more events are flushed", SOON, || {
+    eventually("more events are flushed", TIMEOUT, || {
         let items = health_page()["items"].as_array()?.len();
         (items > count_before + 2).then_some(())
     });
     let spooled = health_page()["items"].as_array().expect("a list").clone();
-    all.kill(1);
+    cluster.kill(1);
     fleet.leave();
     server.start_again();
 
-    all.start_again(1);
-    all.wait_for_export(1);
+    cluster.start_again(1);
+    cluster.wait_for_export(1);
     let newest = spooled[0]["seq"].as_u64().expect("a number");
     let condition = format!("stream = '{before}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
     eventually(
         "the events that were flushed before the kill are in the table",
-        SOON,
+        TIMEOUT,
         || (tables.number(&sql) == 1).then_some(()),
     );
-    let fleet = Fleet::chatty(AGENTS, &[all.node(1).opamp_addr]);
-    eventually("the second start has a stream of its own", SOON, || {
+    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
+    eventually("the second start has a stream of its own", TIMEOUT, || {
         (tables.streams().len() == 2).then_some(())
     });
     fleet.leave();
-    all.stop(1);
+    cluster.stop(1);
     tables.assert_complete();
 }
 
@@ -77,28 +77,28 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
         server,
         database: &database,
     };
-    let mut all = Cluster::of_one();
-    let fleet = Fleet::chatty(AGENTS, &[all.node(1).opamp_addr]);
-    let uid = all.agents(1, AGENTS).swap_remove(0);
+    let mut cluster = Cluster::of_one();
+    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
+    let uid = cluster.agents(1, AGENTS).swap_remove(0);
     let healths = format!("/agents/{uid}/history?kind=health");
-    all.until(1, &healths, "some health events", |page| {
+    cluster.until(1, &healths, "some health events", |page| {
         (page["items"].as_array()?.len() > 2).then_some(())
     });
     fleet.stop();
     let left = format!("/agents/{uid}/history?kind=disconnected");
-    all.until(1, &left, "it left", |page| {
+    cluster.until(1, &left, "it left", |page| {
         (page["items"].as_array()?.len() == 1).then_some(())
     });
-    let audit = all.get(1, "/audit?limit=1000")["items"].clone();
+    let audit = cluster.get(1, "/audit?limit=1000")["items"].clone();
     let audit = audit.as_array().expect("a list").len() as u64;
-    let page = all.page(1, &uid, "limit=1000");
+    let page = cluster.page(1, &uid, "limit=1000");
     let embedded: Vec<_> = { page["items"].as_array().expect("a list").iter() }
         .map(|item| (item["kind"].clone(), item["seq"].clone()))
         .collect();
-    all.stop(1);
+    cluster.stop(1);
 
-    all.start(1, &["--set", &setting(&database.url)]);
-    all.wait_for_export(1);
+    cluster.start(1, &["--set", &setting(&database.url)]);
+    cluster.wait_for_export(1);
     tables.until("disconnected", AGENTS as u64);
     let table = in_table(server, &database, &uid);
     assert_eq!(
@@ -108,10 +108,10 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
             .collect::<Vec<_>>()
     );
     tables.assert_complete();
-    eventually("the complete audit log", SOON, || {
+    eventually("the complete audit log", TIMEOUT, || {
         (tables.verified_audit_records() >= audit).then_some(())
     });
-    assert_eq!(all.page(1, &uid, "limit=1000")["items"], page["items"]);
+    assert_eq!(cluster.page(1, &uid, "limit=1000")["items"], page["items"]);
 }
 
 #[test]
@@ -124,24 +124,24 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
     };
     for settings in [vec![], vec![setting(&database.url)]] {
         let settings: Vec<_> = settings.iter().map(String::as_str).collect();
-        let mut all = Cluster::one_with(&settings);
-        let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
-        let uids = all.agents(1, AGENTS);
-        all.node(1).signal(Signal::SIGTERM);
-        let (status, log) = all.ended(1);
+        let mut cluster = Cluster::one_with(&settings);
+        let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
+        let uids = cluster.agents(1, AGENTS);
+        cluster.node(1).signal(Signal::SIGTERM);
+        let (status, log) = cluster.wait_for_exit(1);
         assert!(status.success(), "{log}");
         fleet.leave();
-        all.start_again(1);
+        cluster.start_again(1);
         for uid in uids.iter().take(5) {
             let path = format!("/agents/{uid}/history?limit=1");
-            all.until(1, &path, "its drain", |page| {
+            cluster.until(1, &path, "its drain", |page| {
                 let last = &page["items"][0];
                 (last["kind"] == "disconnected" && last["body"]["reason"] == "drained")
                     .then_some(())
             });
         }
         if !settings.is_empty() {
-            all.wait_for_export(1);
+            cluster.wait_for_export(1);
             tables.until("disconnected", AGENTS as u64);
             let drained =
                 "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::PASSWORD;
 
@@ -22,20 +22,20 @@ pub(crate) fn setting(url: &str) -> String {
     format!("postgres.url={url}")
 }
 
-/// The responses to history queries during a problem with Postgres.
+/// Whether pages of history are expected to be complete during a problem with Postgres.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ExpectedResponses {
-    All,
-    Nothing,
-    /// Readers may receive a complete response at the right moment.
-    Perhaps,
+    Complete,
+    Incomplete,
+    /// A page may or may not be complete, depending on timing.
+    Either,
 }
 
 impl Cluster {
     /// Returns the status and the reason of history in the readiness report. A started node is always ready.
     pub(crate) fn history_status(&self, slot: u64) -> (String, String) {
         let url = format!("{}/health/ready", self.node(slot).admin_url);
-        let (status, report) = eventually("the node has started", SOON, || {
+        let (status, report) = eventually("the node has started", TIMEOUT, || {
             let (status, report) = self.fetch(&url);
             (report["status"] != "starting").then_some((status, report))
         });
@@ -50,7 +50,7 @@ impl Cluster {
         let mut last = LastObserved(Default::default());
         let reason = eventually(
             "history is degraded for the expected reason",
-            2 * SOON,
+            2 * TIMEOUT,
             || {
                 last.0 = self.history_status(slot);
                 let (state, reason) = &last.0;
@@ -73,7 +73,7 @@ impl Cluster {
     /// Waits until history is exported as configured.
     pub(crate) fn wait_for_export(&self, slot: u64) {
         let mut last = LastObserved(Default::default());
-        eventually("history is exported", 2 * SOON, || {
+        eventually("history is exported", 2 * TIMEOUT, || {
             last.0 = self.history_status(slot);
             (last.0.0 == "ok").then_some(())
         });
@@ -88,7 +88,7 @@ impl Cluster {
 
     /// Waits until all agents are served. Returns their instance UIDs.
     pub(crate) fn agents(&self, slot: u64, count: usize) -> Vec<String> {
-        eventually("all agents are served", SOON, || {
+        eventually("all agents are served", TIMEOUT, || {
             let uids = self.named_agents(slot);
             (uids.len() == count).then_some(uids)
         })
@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     fn restart_agent(&self, slot: u64, uid: &str) {
-        self.put(slot, &format!("meanwhile-{}", &uid[28..]));
+        self.put_group(slot, &format!("meanwhile-{}", &uid[28..]));
         let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
@@ -162,13 +162,13 @@ impl Cluster {
     pub(crate) fn assert_recent_events(&self, slot: u64, uid: &str, responses: ExpectedResponses) {
         let path = format!("/agents/{uid}/history?limit=5");
         // earlier events may only be in Postgres, but the agent reports a new one every second
-        eventually("the last event is available", SOON, || {
+        eventually("the last event is available", TIMEOUT, || {
             let (status, page) = self.try_request(slot, Method::GET, &path, None);
             assert_eq!(status, 200, "{page}");
             match responses {
-                ExpectedResponses::All => assert_eq!(page["complete"], true, "{page}"),
-                ExpectedResponses::Nothing => assert_eq!(page["complete"], false, "{page}"),
-                ExpectedResponses::Perhaps => {}
+                ExpectedResponses::Complete => assert_eq!(page["complete"], true, "{page}"),
+                ExpectedResponses::Incomplete => assert_eq!(page["complete"], false, "{page}"),
+                ExpectedResponses::Either => {}
             }
             page["items"][0]["at"].as_str().map(drop)
         });

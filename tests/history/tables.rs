@@ -1,6 +1,6 @@
 //! Checks the content of the tables, in particular that every event is stored exactly once.
 
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Database, Server};
 
@@ -50,7 +50,7 @@ impl Tables<'_> {
 
     /// Waits until the table has this number of events of a kind.
     pub(crate) fn until(&self, kind: &str, events: u64) {
-        eventually("the events are in the table", 2 * SOON, || {
+        eventually("the events are in the table", 2 * TIMEOUT, || {
             (self.exist() && self.events(kind) >= events).then_some(())
         });
         assert_eq!(self.events(kind), events, "{kind}");
@@ -58,7 +58,7 @@ impl Tables<'_> {
 
     /// Returns all streams.
     pub(crate) fn streams(&self) -> Vec<Stream> {
-        let all = self.sql(
+        let output = self.sql(
             "SELECT h.stream, count(*), count(DISTINCT h.seq), min(h.seq), max(h.seq), max(c.seq) \
              FROM agent_status_history h LEFT JOIN history_cursor c \
              ON c.stream = 'events:' || replace(h.stream::text, '-', '') \
@@ -77,7 +77,7 @@ impl Tables<'_> {
                 cursor: next(),
             }
         };
-        all.lines().map(stream).collect()
+        output.lines().map(stream).collect()
     }
 
     /// Checks that every stream is complete from its first event on, without duplicates.
@@ -85,10 +85,10 @@ impl Tables<'_> {
         let streams = self.streams();
         for stream in &streams {
             assert_eq!(stream.rows, stream.distinct, "twice: {stream:?}");
-            let all = (1, stream.rows, stream.rows);
+            let expected = (1, stream.rows, stream.rows);
             assert_eq!(
                 (stream.first, stream.last, stream.cursor),
-                all,
+                expected,
                 "{stream:?}"
             );
         }
@@ -97,7 +97,7 @@ impl Tables<'_> {
 
     /// Checks the counters of a node against the table, after its only stream was exported completely: every number
     /// is either in the table exactly once or counted as dropped.
-    pub(crate) fn assert_counters_match(&self, all: &Cluster, slot: u64) {
+    pub(crate) fn assert_counters_match(&self, cluster: &Cluster, slot: u64) {
         let streams = self.streams();
         let [stream] = &*streams else {
             panic!("a node that was started once has one stream: {streams:?}");
@@ -107,29 +107,29 @@ impl Tables<'_> {
         let written = "ampora_history_written_total";
         #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
         let (rows, last) = (stream.rows as f64, stream.last as f64);
-        eventually("the written events are counted", SOON, || {
-            (all.metric(slot, written) >= rows).then_some(())
+        eventually("the written events are counted", TIMEOUT, || {
+            (cluster.metric(slot, written) >= rows).then_some(())
         });
-        let written = all.metric(slot, written);
-        let gone: f64 = DROP_REASONS
-            .map(|reason| dropped(all, slot, reason))
+        let written = cluster.metric(slot, written);
+        let dropped_total: f64 = DROP_REASONS
+            .map(|reason| dropped(cluster, slot, reason))
             .iter()
             .sum();
         assert!((written - rows).abs() < 0.5, "{written} of {stream:?}");
-        let known = written + gone;
+        let accounted = written + dropped_total;
         assert!(
-            (known - last).abs() < 0.5,
-            "{written} and {gone} of {stream:?}"
+            (accounted - last).abs() < 0.5,
+            "{written} and {dropped_total} of {stream:?}"
         );
     }
 
     /// Checks that every audit record follows an existing one, in any lineage. Returns the number of records.
     pub(crate) fn verified_audit_records(&self) -> u64 {
-        let loose = self.sql(
+        let unlinked = self.sql(
             "SELECT lineage, seq FROM audit_events AS this WHERE seq <> 1 AND NOT EXISTS \
              (SELECT FROM audit_events AS before WHERE before.hash = this.previous AND before.seq = this.seq - 1)",
         );
-        assert_eq!(loose, "", "records whose chain is broken");
+        assert_eq!(unlinked, "", "records whose chain is broken");
         let twice = "SELECT lineage, seq FROM audit_events GROUP BY 1, 2 HAVING count(*) > 1";
         assert_eq!(self.sql(twice), "");
         self.number("SELECT count(*) FROM audit_events")
@@ -137,7 +137,7 @@ impl Tables<'_> {
 }
 
 /// Returns how many events a node has dropped for a reason.
-pub(crate) fn dropped(all: &Cluster, slot: u64, reason: &str) -> f64 {
+pub(crate) fn dropped(cluster: &Cluster, slot: u64, reason: &str) -> f64 {
     let name = format!("ampora_history_dropped_total{{reason=\"{reason}\"}}");
-    all.metric(slot, &name)
+    cluster.metric(slot, &name)
 }

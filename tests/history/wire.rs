@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 /// Bytes that are forwarded at a time.
-const PIECE: usize = 16 * 1024;
+const BUFFER_BYTES: usize = 16 * 1024;
 
 /// A connection to a server. Dropping it closes it.
 pub(crate) struct Wire {
@@ -33,7 +33,7 @@ impl Wire {
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // a client whose connection is refused sees the end of the stream
-                drop(relay(client, port, &mut state.lock().expect("a state")));
+                drop(relay(client, port, &mut state.lock().expect("unpoisoned")));
             }
         });
         wire
@@ -45,7 +45,7 @@ impl Wire {
 
     /// Closes all connections. New connections are closed immediately.
     pub(crate) fn cut(&self) {
-        let mut state = self.state.lock().expect("a state");
+        let mut state = self.state.lock().expect("unpoisoned");
         state.is_cut = true;
         for end in state.ends.drain(..) {
             drop(end.shutdown(Shutdown::Both));
@@ -53,7 +53,7 @@ impl Wire {
     }
 
     pub(crate) fn reconnect(&self) {
-        self.state.lock().expect("a state").is_cut = false;
+        self.state.lock().expect("unpoisoned").is_cut = false;
     }
 }
 
@@ -79,9 +79,9 @@ fn relay(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
 }
 
 fn forward(mut from: TcpStream, mut to: TcpStream) {
-    let mut piece = vec![0; PIECE];
-    while let Ok(count @ 1..) = from.read(&mut piece) {
-        if to.write_all(&piece[..count]).is_err() {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    while let Ok(count @ 1..) = from.read(&mut buffer) {
+        if to.write_all(&buffer[..count]).is_err() {
             break;
         }
     }

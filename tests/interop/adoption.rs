@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::clients::{Settings, StockVersion, Supervisor, Transport};
 use super::testbed::Testbed;
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 const ORIGINAL: &str = r#"
 receivers:
@@ -25,21 +25,25 @@ service:
 "#;
 
 /// Waits until the collector itself reports a configuration with this marker, and returns it with its secrets.
-async fn effective(testbed: &Testbed, uid: &str, marker: &str) -> String {
+async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> String {
     let path = format!("/agents/{uid}/effective-config?raw=true");
-    until("the collector runs the configuration", POLLED, async || {
-        let response = testbed.rest().get(&path).await.has(200)?;
-        let body = response["files"][0]["body"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        // The supervisor may report the file first, which has no defaults.
-        if body.contains(marker) && body.contains("send_batch_size") {
-            Ok(body)
-        } else {
-            Err(body)
-        }
-    })
+    until(
+        "the collector runs the configuration",
+        POLL_TIMEOUT,
+        async || {
+            let response = testbed.rest().get(&path).await.try_ok(200)?;
+            let body = response["files"][0]["body"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned();
+            // The supervisor may report the file first, which has no defaults.
+            if body.contains(marker) && body.contains("send_batch_size") {
+                Ok(body)
+            } else {
+                Err(body)
+            }
+        },
+    )
     .await
 }
 
@@ -58,10 +62,10 @@ async fn round_trip(stock: StockVersion) {
         agent: &["env: {TELEMETRY_RESOURCE_API_KEY: swordfish-0815}"],
         ..Settings::new(&testbed.server.opamp, Transport::WebSocket)
     };
-    let _supervisor = Supervisor::with(&testbed.client("agent"), &settings);
-    let agent = testbed.connected(SOON).await;
+    let _supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    let before = effective(&testbed, uid, "oslo").await;
+    let before = wait_for_raw_config(&testbed, uid, "oslo").await;
 
     let (url, token) = testbed.rest().url_and_token();
     let mut adopt = Command::new(env!("CARGO_BIN_EXE_ampora"));
@@ -102,9 +106,9 @@ async fn round_trip(stock: StockVersion) {
 
     // Another report in between proves that the last one comes from the adopted configuration.
     assign("original", "lisbon").await.ok(200);
-    effective(&testbed, uid, "lisbon").await;
+    wait_for_raw_config(&testbed, uid, "lisbon").await;
     assign("adopted", "unused").await.ok(200);
-    assert_eq!(effective(&testbed, uid, "oslo").await, before);
+    assert_eq!(wait_for_raw_config(&testbed, uid, "oslo").await, before);
 }
 
 #[tokio::test]

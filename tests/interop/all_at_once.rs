@@ -18,7 +18,7 @@ const RECOVER_WITHIN: Duration = Duration::from_secs(150);
 /// The setting of an overloaded server: it accepts one connection, so all other agents have to wait.
 const REFUSING: &str = "opamp.max_connections=1";
 
-/// Agents that do not report a rejection: the one that was accepted, and Java over HTTP, which waits silently.
+/// Number of agents that report no rejection: the accepted agent, and Java over HTTP, which waits silently.
 const WITHOUT_REJECTION: usize = 2;
 
 const LIBRARIES: [(Library, Transport); 8] = [
@@ -49,11 +49,11 @@ struct Clients {
 impl Clients {
     async fn start(testbed: &Testbed) -> Self {
         let opamp = &testbed.server.opamp;
-        let dir = testbed.client("supervisor");
+        let dir = testbed.client_dir("supervisor");
         let supervisor = Supervisor::start(&dir, opamp, Transport::WebSocket);
         let mut agents = Vec::new();
         for (library, transport) in LIBRARIES {
-            let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
+            let dir = testbed.client_dir(&format!("{}-{}", library.name(), transport.name()));
             let agent = Agent::start_with_short_interval(&dir, opamp, library, transport);
             let uid = agent.uid().await;
             agents.push((agent, uid));
@@ -67,13 +67,13 @@ impl Clients {
         agents.map(|(agent, _)| agent.failures()).collect()
     }
 
-    /// Waits until `enough` agents have lost the server again.
-    async fn wait_for_failures(&self, before: &[usize], enough: usize) {
+    /// Waits until at least `count` agents have lost the server again.
+    async fn wait_for_failures(&self, before: &[usize], count: usize) {
         until("agents have lost the server", RECOVER_WITHIN, async || {
             let failures = self.failures();
             let missed = failures.iter().zip(before).filter(|(now, then)| now > then);
             let text = format!("{before:?}, {failures:?}");
-            (missed.count() >= enough).then_some(()).ok_or(text)
+            (missed.count() >= count).then_some(()).ok_or(text)
         })
         .await;
     }
@@ -113,7 +113,7 @@ impl Clients {
             .iter()
             .find(|record| record["agent_type"] == "otelcol");
         let uid = supervisor.unwrap()["instance_uid"].as_str().unwrap();
-        testbed.effective(uid, marker).await;
+        testbed.wait_effective(uid, marker).await;
         assert!(self.supervisor.collector().is_some());
     }
 }
@@ -155,7 +155,7 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
 
 #[tokio::test]
 async fn clients_survive_all_faults() {
-    let mut enough = Box::pin(tokio::time::sleep(DURATION_MIN));
+    let mut min_duration = Box::pin(tokio::time::sleep(DURATION_MIN));
     let mut testbed = Testbed::new(&[]).await;
     testbed.rest().version("edge", &pipeline("round-0")).await;
     testbed.rest().assign("edge").await;
@@ -163,8 +163,8 @@ async fn clients_survive_all_faults() {
     clients.wait_for_config(&testbed, "round-0").await;
     let faults = [Fault::Refusing, Fault::Stopped, Fault::Killed];
     for (round, fault) in (1..).zip(faults.into_iter().cycle()) {
-        let is_enough = tokio::time::timeout(Duration::ZERO, enough.as_mut());
-        if round > faults.len() && is_enough.await.is_ok() {
+        let has_elapsed = tokio::time::timeout(Duration::ZERO, min_duration.as_mut());
+        if round > faults.len() && has_elapsed.await.is_ok() {
             break;
         }
         assert_nothing_malformed(&testbed).await;

@@ -26,7 +26,7 @@ impl Transport {
 }
 
 /// Builds a part of the clients if it is outdated. Returns the directory of the programs.
-pub(crate) fn built(part: &str) -> PathBuf {
+pub(crate) fn build(part: &str) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/build.sh");
     let output = Command::new(script)
@@ -56,10 +56,10 @@ pub(crate) enum StockVersion {
 
 impl StockVersion {
     /// Builds the supervisor or the collector if it is outdated. Returns the directory of the programs.
-    fn built(self, part: &str) -> PathBuf {
+    fn build(self, part: &str) -> PathBuf {
         match self {
-            Self::Newest => built(part),
-            Self::V0149 => built(&format!("{part}-0.149")).join("0.149"),
+            Self::Newest => build(part),
+            Self::V0149 => build(&format!("{part}-0.149")).join("0.149"),
         }
     }
 
@@ -146,7 +146,7 @@ impl Supervisor {
             apply,
             agent,
         } = settings;
-        let collector = stock.built("collector").join("otelcol-quiet");
+        let collector = stock.build("collector").join("otelcol-quiet");
         let agent: String = agent.iter().map(|line| format!("  {line}\n")).collect();
         let text = format!(
             "server:
@@ -178,7 +178,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     fn launch(dir: &Path, stock: StockVersion) -> Self {
-        let program = stock.built("supervisor").join("opampsupervisor");
+        let program = stock.build("supervisor").join("opampsupervisor");
         let arguments = ["--config", "supervisor.yaml"];
         Self {
             process: Process::start("supervisor", &program, &arguments, dir),
@@ -194,7 +194,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     /// Starts a stopped supervisor again with its stored data.
-    pub(crate) fn again(dir: &Path) -> Self {
+    pub(crate) fn restart(dir: &Path) -> Self {
         Self::launch(dir, StockVersion::Newest)
     }
 
@@ -262,7 +262,7 @@ service:
 
     /// Starts a collector with files in this directory.
     pub(crate) fn run(dir: &Path, arguments: &[&str]) -> Self {
-        let program = built("collector").join("otelcol");
+        let program = build("collector").join("otelcol");
         Self {
             process: Process::start("collector", &program, arguments, dir),
         }

@@ -1,7 +1,8 @@
-//! `ampora check collector` finds no error in a file that `otelcol validate` accepts.
+//! Checks that `ampora check collector` reports no error for a file that `otelcol validate` accepts.
 //!
 //! The pinned collector has few components, and would reject most files for that reason alone. An error therefore
-//! counts as confirmed only if the collector also rejects the file with stand-ins for all components.
+//! counts as confirmed only if the collector still rejects the file after every component was replaced by a
+//! *stand-in*: a component that the pinned collector includes.
 
 #![expect(
     clippy::unwrap_in_result,
@@ -15,10 +16,10 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::clients::built;
+use super::clients::build;
 
-/// Returns the rules of the errors in a file.
-fn errors(file: &Path) -> Vec<Value> {
+/// Runs `ampora check collector` on a file. Returns the name of the violated rule for each error.
+fn error_rules(file: &Path) -> Vec<Value> {
     let mut check = Command::new(env!("CARGO_BIN_EXE_ampora"));
     let output = check
         .args(["check", "collector", "-o", "json"])
@@ -29,12 +30,12 @@ fn errors(file: &Path) -> Vec<Value> {
         .unwrap_or_else(|_| panic!("{}: {output:?}", file.display()));
     let findings = report["findings"].as_array().unwrap().iter();
     findings
-        .filter(|found| found["severity"] == "error")
-        .map(|found| found["rule"].clone())
+        .filter(|finding| finding["severity"] == "error")
+        .map(|finding| finding["rule"].clone())
         .collect()
 }
 
-/// Runs `otelcol validate`, which starts no component.
+/// Runs `otelcol validate`, which starts no component. Returns its error output if it rejects the file.
 fn validate(collector: &Path, file: &Path) -> Result<(), String> {
     let mut command = Command::new(collector);
     let output = command
@@ -51,46 +52,52 @@ fn validate(collector: &Path, file: &Path) -> Result<(), String> {
     }
 }
 
-/// Returns a file's pipelines with stand-ins that the collector has. A connector becomes a receiver and an exporter.
+/// Returns the configuration in a file with every component replaced by a stand-in.
+///
+/// A connector becomes a receiver and an exporter. Returns `None` if the file cannot be parsed or has no pipelines.
 fn with_stand_ins(file: &Path) -> Option<Value> {
     let mut original: yaml_serde::Value = yaml_serde::from_slice(&fs::read(file).unwrap()).ok()?;
     original.apply_merge().ok()?;
     let original = serde_json::to_value(original).ok()?;
     let opamp = json!({"server": {"ws": {"endpoint": "ws://127.0.0.1:1"}}});
     let mut result = json!({});
-    for (section, kind) in [
+    for (section, stand_in) in [
         ("receivers", "nop"),
         ("processors", "batch"),
         ("exporters", "nop"),
         ("extensions", "opamp"),
     ] {
-        let rename = |id: &str| format!("{kind}/{}", hex::encode(id.replace(' ', "")));
-        let list = |user: &Value| -> Value {
-            let ids = user[section].as_array().into_iter().flatten();
+        let rename = |id: &str| format!("{stand_in}/{}", hex::encode(id.replace(' ', "")));
+        let renamed_ids = |parent: &Value| -> Value {
+            let ids = parent[section].as_array().into_iter().flatten();
             ids.filter_map(Value::as_str).map(rename).collect()
         };
-        let connectors = original["connectors"].as_object().filter(|_| kind == "nop");
+        let connectors = original["connectors"]
+            .as_object()
+            .filter(|_| stand_in == "nop");
         for (id, _) in original[section]
             .as_object()
             .into_iter()
             .chain(connectors)
             .flatten()
         {
-            result[section][rename(id)] = json!((kind == "opamp").then_some(&opamp));
+            result[section][rename(id)] = json!((stand_in == "opamp").then_some(&opamp));
         }
         if section == "extensions" {
-            result["service"][section] = list(&original["service"]);
+            result["service"][section] = renamed_ids(&original["service"]);
             continue;
         }
         for (name, pipeline) in original["service"]["pipelines"].as_object()? {
-            result["service"]["pipelines"][name][section] = list(pipeline);
+            result["service"]["pipelines"][name][section] = renamed_ids(pipeline);
         }
     }
     Some(result)
 }
 
-/// Returns whether the collector has the same objection as the check, or why this cannot be told.
-fn confirm(collector: &Path, file: &Path, rules: &[Value]) -> Result<bool, &'static str> {
+/// Returns whether the collector confirms the errors that `ampora check collector` reported under `rules`.
+///
+/// Returns `Err` with the reason if the comparison is inconclusive.
+fn confirm_errors(collector: &Path, file: &Path, rules: &[Value]) -> Result<bool, &'static str> {
     let Err(message) = validate(collector, file) else {
         return Ok(false);
     };
@@ -100,15 +107,15 @@ fn confirm(collector: &Path, file: &Path, rules: &[Value]) -> Result<bool, &'sta
     if rules.iter().all(|rule| rule == "one_sided_connector") {
         return Err("the collector has no connectors");
     }
-    let reduced = tempfile::NamedTempFile::new().unwrap();
+    let substituted = tempfile::NamedTempFile::new().unwrap();
     fs::write(
-        &reduced,
+        &substituted,
         with_stand_ins(file)
             .ok_or("its components cannot be replaced")?
             .to_string(),
     )
     .unwrap();
-    let Err(message) = validate(collector, reduced.path()) else {
+    let Err(message) = validate(collector, substituted.path()) else {
         return Ok(false);
     };
     let causes = [
@@ -132,7 +139,7 @@ fn yaml_files(folder: &Path) -> Vec<PathBuf> {
             files.extend(yaml_files(&path));
         } else if path
             .extension()
-            .is_some_and(|it| it == "yaml" || it == "yml")
+            .is_some_and(|extension| extension == "yaml" || extension == "yml")
         {
             files.push(path);
         }
@@ -161,21 +168,21 @@ fn module_test_data() -> PathBuf {
     Path::new(module["Dir"].as_str().unwrap()).join("testdata")
 }
 
-/// `AMPORA_COLLECTOR_FILES` names another folder.
+/// Compares both tools on the collector's own test data, or on the folder in `AMPORA_COLLECTOR_FILES`.
 #[test]
 fn errors_are_confirmed_by_the_collector() {
-    let collector = built("collector").join("otelcol");
+    let collector = build("collector").join("otelcol");
     let folder =
         std::env::var_os("AMPORA_COLLECTOR_FILES").map_or_else(module_test_data, PathBuf::from);
     let files = yaml_files(&folder);
     let (mut passed, mut confirmed, mut false_alarms) = (0, 0, Vec::new());
     for file in &files {
-        let rules = errors(file);
+        let rules = error_rules(file);
         if rules.is_empty() {
             passed += 1;
             continue;
         }
-        match confirm(&collector, file, &rules) {
+        match confirm_errors(&collector, file, &rules) {
             Ok(true) => confirmed += 1,
             Ok(false) => false_alarms.push(file),
             Err(reason) => eprintln!("review {} by hand: {reason}", file.display()),
@@ -195,33 +202,33 @@ fn errors_are_confirmed_by_the_collector() {
 
 #[test]
 fn unusual_spellings_are_accepted() {
-    let collector = built("collector").join("otelcol");
-    let lists = "{receivers: [nop], exporters: [nop]}";
-    let text = |receivers: &str, pipelines: &str| {
+    let collector = build("collector").join("otelcol");
+    let pipeline = "{receivers: [nop], exporters: [nop]}";
+    let config = |receivers: &str, pipelines: &str| {
         format!("{receivers}\nexporters: {{nop: }}\nservice: {{pipelines: {{{pipelines}}}}}\n")
     };
-    let (receivers, logs) = ("receivers: {nop: }", &*format!("logs: {lists}"));
-    let marked = format!("\u{feff}{}", text(receivers, logs));
-    let wide = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let (receivers, logs) = ("receivers: {nop: }", &*format!("logs: {pipeline}"));
+    let with_bom = format!("\u{feff}{}", config(receivers, logs));
+    let utf16 = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let texts = [
-        marked,
-        text("receivers::nop:", logs),
-        text(
+        with_bom,
+        config("receivers::nop:", logs),
+        config(
             "receivers: {'otlp::protocols::http': }",
             &logs.replacen("nop", "otlp", 1),
         ),
-        text(
+        config(
             receivers,
             "'logs::receivers': [nop], 'logs::exporters': [nop]",
         ),
-        text(receivers, &format!("<<: {{{logs}}}")),
-        text("&r receivers: {nop: }", &logs.replace("receivers", "*r ")),
+        config(receivers, &format!("<<: {{{logs}}}")),
+        config("&r receivers: {nop: }", &logs.replace("receivers", "*r ")),
     ];
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("collector.yaml");
-    for bytes in texts.map(String::into_bytes).into_iter().chain([wide]) {
+    for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
         fs::write(&file, &bytes).unwrap();
-        let verdicts = (validate(&collector, &file), errors(&file));
+        let verdicts = (validate(&collector, &file), error_rules(&file));
         assert_eq!(
             verdicts,
             (Ok(()), vec![]),
@@ -229,10 +236,10 @@ fn unusual_spellings_are_accepted() {
             String::from_utf8_lossy(&bytes)
         );
     }
-    // The comparison notices a wrong error in a file whose components the collector lacks.
-    fs::write(&file, text(receivers, logs).replace("nop", "kafka")).unwrap();
+    // A false alarm is detected even if the collector lacks the file's components.
+    fs::write(&file, config(receivers, logs).replace("nop", "kafka")).unwrap();
     assert_eq!(
-        confirm(&collector, &file, &[json!("undefined_component")]),
+        confirm_errors(&collector, &file, &[json!("undefined_component")]),
         Ok(false)
     );
 }

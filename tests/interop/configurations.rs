@@ -8,27 +8,34 @@ use super::clients::{Supervisor, Transport};
 use super::contact::assert_health_tree;
 use super::server::Server;
 use super::testbed::{PIPELINE_SECRET, REFUSED, Testbed, pipeline};
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
-pub(crate) async fn running(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
-    let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
-    let agent = testbed.connected(SOON).await;
+pub(crate) async fn start_configured(
+    testbed: &Testbed,
+    transport: Transport,
+) -> (Supervisor, String) {
+    let supervisor = Supervisor::start(
+        &testbed.client_dir("agent"),
+        &testbed.server.opamp,
+        transport,
+    );
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
     // A supervisor that is still starting may overwrite an offer with its initial configuration.
-    testbed.effective(&uid, "opamp").await;
+    testbed.wait_effective(&uid, "opamp").await;
     testbed.rest().version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
-    testbed.applied(&uid, POLLED).await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
 }
 
 #[tokio::test]
 async fn a_connected_agent_receives_a_configuration_and_its_changes() {
     let testbed = Testbed::new(&[]).await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let supervisor = Supervisor::start(&dir, &testbed.server.opamp, Transport::WebSocket);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     for (offers, marker) in [(1, "first"), (2, "second")] {
         let number = testbed.rest().version("edge", &pipeline(marker)).await;
@@ -37,14 +44,14 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
             .agent(
                 uid,
                 "the agent has the new desired version",
-                SOON,
+                TIMEOUT,
                 |agent| agent["config"]["desired"]["version"] == number,
             )
             .await;
         assert_eq!(agent["group"], "everyone");
-        testbed.applied(uid, SOON).await;
+        testbed.wait_applied(uid, TIMEOUT).await;
         let effective = testbed
-            .effective(uid, &format!("interop.marker: {marker}"))
+            .wait_effective(uid, &format!("interop.marker: {marker}"))
             .await;
         assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
         assert_health_tree(&testbed, uid).await;
@@ -53,9 +60,9 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
 }
 
 /// Waits until the agent reports that the desired configuration failed, with an error that contains `words`.
-pub(crate) async fn failed(testbed: &Testbed, uid: &str, words: &str) {
+pub(crate) async fn wait_failed(testbed: &Testbed, uid: &str, words: &str) {
     let agent = testbed
-        .agent(uid, "the configuration has failed", POLLED, |agent| {
+        .agent(uid, "the configuration has failed", POLL_TIMEOUT, |agent| {
             let config = &agent["config"];
             config["status"] == "failed" && config["reported_hash"] == config["desired_hash"]
         })
@@ -81,10 +88,10 @@ async fn wait_for_failed_starts(supervisor: &Supervisor) {
 
 async fn refused_then_healed(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, transport).await;
+    let (supervisor, uid) = start_configured(&testbed, transport).await;
     testbed.rest().version("edge", REFUSED).await;
     testbed.rest().assign("edge").await;
-    failed(&testbed, &uid, "exited unexpectedly").await;
+    wait_failed(&testbed, &uid, "exited unexpectedly").await;
     wait_for_failed_starts(&supervisor).await;
     assert_eq!(
         supervisor.offers(),
@@ -97,8 +104,8 @@ async fn refused_then_healed(transport: Transport) {
 
     testbed.rest().version("edge", &pipeline("healed")).await;
     testbed.rest().assign("edge").await;
-    testbed.applied(&uid, POLLED).await;
-    testbed.effective(&uid, "interop.marker: healed").await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
+    testbed.wait_effective(&uid, "interop.marker: healed").await;
     assert_eq!(supervisor.offers(), 3);
 }
 
@@ -106,15 +113,15 @@ async fn refused_then_healed(transport: Transport) {
 #[tokio::test]
 async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed() {
     let mut testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     testbed.rest().version("edge", REFUSED).await;
     testbed.rest().assign("edge").await;
-    failed(&testbed, &uid, "exited unexpectedly").await;
+    wait_failed(&testbed, &uid, "exited unexpectedly").await;
     let stopped = testbed.server.kill().await;
     testbed.server = Server::restart(stopped).await;
-    testbed.connected(SOON).await;
+    testbed.wait_connected(TIMEOUT).await;
     wait_for_failed_starts(&supervisor).await;
-    failed(&testbed, &uid, "exited unexpectedly").await;
+    wait_failed(&testbed, &uid, "exited unexpectedly").await;
     assert_eq!(
         supervisor.offers(),
         2,
@@ -135,7 +142,7 @@ async fn a_configuration_that_a_collector_rejects_is_not_offered_again_over_http
 /// The official supervisor keeps a failed configuration. The server must revert it, regardless of how it fails.
 async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     let testbed = Testbed::new(&["rollout.quarantine_failures=1"]).await;
-    let (supervisor, uid) = running(&testbed, transport).await;
+    let (supervisor, uid) = start_configured(&testbed, transport).await;
     let rest = testbed.rest();
     rest.post("/configurations/edge/versions", version)
         .await
@@ -147,7 +154,7 @@ async fn check_reverted(version: &serde_json::Value, transport: Transport) {
         .agent(
             &uid,
             "the agent runs the previous version again",
-            POLLED,
+            POLL_TIMEOUT,
             |agent| {
                 let config = &agent["config"];
                 config["why"] == "quarantined"
@@ -159,7 +166,7 @@ async fn check_reverted(version: &serde_json::Value, transport: Transport) {
         .await;
     assert_eq!(agent["config"]["desired"]["version"], 1, "{agent:#}");
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
-    testbed.effective(&uid, "interop.marker: first").await;
+    testbed.wait_effective(&uid, "interop.marker: first").await;
     let group = rest.get("/groups/everyone").await.ok(200);
     assert_eq!(group["quarantined"]["version"], 2, "{group:#}");
     assert_eq!(group["quarantined"]["failures"], 1, "{group:#}");
@@ -188,7 +195,7 @@ async fn a_configuration_with_invalid_yaml_is_reverted() {
 #[tokio::test]
 async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector() {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let collector = supervisor.collector();
     let broken = "receivers: [unclosed\n\tand: {worse";
     let rest = testbed.rest();
@@ -203,14 +210,14 @@ async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector
     // the server only checks files with a YAML content type, so the agent rejects this one
     rest.post(path, &file("text/plain")).await.ok(201);
     rest.assign("edge").await;
-    failed(&testbed, &uid, "yaml").await;
+    wait_failed(&testbed, &uid, "yaml").await;
     assert_eq!(supervisor.collector(), collector);
-    testbed.effective(&uid, "interop.marker: first").await;
+    testbed.wait_effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 2);
 
     rest.version("edge", &pipeline("healed")).await;
     rest.assign("edge").await;
-    testbed.applied(&uid, SOON).await;
-    testbed.effective(&uid, "interop.marker: healed").await;
+    testbed.wait_applied(&uid, TIMEOUT).await;
+    testbed.wait_effective(&uid, "interop.marker: healed").await;
     assert_eq!(supervisor.offers(), 3);
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::clients::{StockVersion, Supervisor, Transport};
 use super::testbed::{PIPELINE_SECRET, Testbed, pipeline};
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Number of attempts if the supervisor has a race condition. It is rare, so a supervisor that always has it is
 /// broken.
@@ -26,8 +26,8 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: Stock
 /// Checks that the components of the collector are available by kind.
 pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
-    let response = until("components are known", SOON, async || {
-        let response = testbed.rest().get(&path).await.has(200)?;
+    let response = until("components are known", TIMEOUT, async || {
+        let response = testbed.rest().get(&path).await.try_ok(200)?;
         // an agent first reports only their hash
         let text = response.to_string();
         (!response["components"].is_null())
@@ -49,8 +49,8 @@ pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
 /// Checks the health of an agent with one trace pipeline.
 pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/health");
-    until("the pipeline is in the health tree", SOON, async || {
-        let health = testbed.rest().get(&path).await.has(200)?;
+    until("the pipeline is in the health tree", TIMEOUT, async || {
+        let health = testbed.rest().get(&path).await.try_ok(200)?;
         let text = format!("{health:#}");
         (health["healthy"] == true
             && health["start_time"].is_string()
@@ -63,8 +63,12 @@ pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
 
 async fn first_contact(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
-    let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
-    let agent = testbed.connected(SOON).await;
+    let supervisor = Supervisor::start(
+        &testbed.client_dir("agent"),
+        &testbed.server.opamp,
+        transport,
+    );
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_described(&agent, transport, StockVersion::Newest);
     let labels = &agent["labels"];
@@ -104,9 +108,9 @@ async fn first_contact(transport: Transport) {
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
     }
     // no configuration was assigned, so the collector has only the extension
-    testbed.effective(uid, "opamp").await;
+    testbed.wait_effective(uid, "opamp").await;
     testbed
-        .agent(uid, "the agent is healthy", SOON, |agent| {
+        .agent(uid, "the agent is healthy", TIMEOUT, |agent| {
             agent["health"]["healthy"] == true
         })
         .await;
@@ -148,17 +152,17 @@ async fn is_configured_at_once(transport: Transport) -> bool {
     testbed.rest().version("edge", &pipeline("first")).await;
     let group = testbed.rest().assign("edge").await;
     assert_eq!(group["matched"], 0, "{group:#}");
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let supervisor = Supervisor::start(&dir, &testbed.server.opamp, transport);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    let agent = testbed.applied(uid, POLLED).await;
+    let agent = testbed.wait_applied(uid, POLL_TIMEOUT).await;
     if !collector_config(&dir).contains("interop.marker") {
         return false;
     }
     assert_eq!(agent["group"], "everyone");
     assert_eq!(agent["config"]["desired"]["name"], "edge");
-    let effective = testbed.effective(uid, "interop.marker: first").await;
+    let effective = testbed.wait_effective(uid, "interop.marker: first").await;
     assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
     assert!(
         effective.contains("interop.api_key: \"[REDACTED]\""),

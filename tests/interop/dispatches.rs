@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::clients::{Settings, Supervisor, Transport};
-use super::configurations::{failed, running};
+use super::configurations::{start_configured, wait_failed};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Time limit for pushing an unchanged configuration. The agent does not respond, which counts as success after 60 s.
-const SILENCE: Duration = Duration::from_secs(100);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Creates a dispatch and waits until it is finished.
 pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) -> Value {
@@ -38,28 +38,28 @@ pub(crate) fn assert_succeeded(done: &Value, uid: &str) {
     }
 }
 
-async fn restarted(transport: Transport, target: impl Fn(&str) -> Value) {
+async fn check_restart(transport: Transport, target: impl Fn(&str) -> Value) {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, transport).await;
+    let (supervisor, uid) = start_configured(&testbed, transport).await;
     let before = supervisor.collector().unwrap();
     let body = json!({"action": {"restart": {}}, "target": target(&uid)});
-    let done = dispatch(&testbed, &body, POLLED).await;
+    let done = dispatch(&testbed, &body, POLL_TIMEOUT).await;
     assert_succeeded(&done, &uid);
     let after = supervisor.collector().unwrap();
     assert_ne!(before, after, "the collector is the same process");
-    testbed.applied(&uid, POLLED).await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     // the instruction is carried out once
     assert_eq!(supervisor.restarts(), 1);
 }
 
 #[tokio::test]
 async fn an_agent_can_be_restarted_by_its_uid() {
-    restarted(Transport::WebSocket, |uid| json!({"agent": uid})).await;
+    check_restart(Transport::WebSocket, |uid| json!({"agent": uid})).await;
 }
 
 #[tokio::test]
 async fn agents_can_be_restarted_by_selector_over_http() {
-    restarted(
+    check_restart(
         Transport::Http,
         |_| json!({"selector": "env=interop && !gone"}),
     )
@@ -71,29 +71,33 @@ async fn agents_can_be_restarted_by_selector_over_http() {
 #[tokio::test]
 async fn a_restart_changes_the_start_time() {
     let testbed = Testbed::new(&[]).await;
-    let (_supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (_supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let path = format!("/agents/{uid}/health");
     let started = testbed.rest().get(&path).await.ok(200)["start_time"].take();
     assert!(started.is_string());
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    assert_succeeded(&dispatch(&testbed, &body, SOON).await, &uid);
-    until("the new start time is available", POLLED, async || {
-        let health = testbed.rest().get(&path).await.ok(200);
-        let text = format!("{started} before, now {health:#}");
-        (health["healthy"] == true && health["start_time"] != started)
-            .then_some(())
-            .ok_or(text)
-    })
+    assert_succeeded(&dispatch(&testbed, &body, TIMEOUT).await, &uid);
+    until(
+        "the new start time is available",
+        POLL_TIMEOUT,
+        async || {
+            let health = testbed.rest().get(&path).await.ok(200);
+            let text = format!("{started} before, now {health:#}");
+            (health["healthy"] == true && health["start_time"] != started)
+                .then_some(())
+                .ok_or(text)
+        },
+    )
     .await;
 }
 
 #[tokio::test]
 async fn an_unchanged_configuration_can_be_pushed_again() {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let collector = supervisor.collector();
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&testbed, &body, SILENCE).await;
+    let done = dispatch(&testbed, &body, PUSH_TIMEOUT).await;
     assert_succeeded(&done, &uid);
     // the configuration was offered twice, but it is unchanged, so nothing happens
     assert_eq!(supervisor.offers(), 2);
@@ -105,21 +109,21 @@ async fn an_unchanged_configuration_can_be_pushed_again() {
 #[tokio::test]
 async fn a_failed_configuration_can_be_pushed_again_and_applied() {
     let testbed = Testbed::new(&[]).await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.apply = "1ms";
     let supervisor = Supervisor::with(&dir, &settings);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     testbed.rest().version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
-    failed(&testbed, uid, "timeout").await;
-    testbed.effective(uid, "interop.marker: first").await;
+    wait_failed(&testbed, uid, "timeout").await;
+    testbed.wait_effective(uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 1);
 
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&testbed, &body, SILENCE).await;
+    let done = dispatch(&testbed, &body, PUSH_TIMEOUT).await;
     assert_succeeded(&done, uid);
-    testbed.applied(uid, SOON).await;
+    testbed.wait_applied(uid, TIMEOUT).await;
     assert_eq!(supervisor.offers(), 2);
 }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::clients::{Collector, StockVersion, Supervisor, Transport, built};
+use super::clients::{Collector, StockVersion, Supervisor, Transport, build};
 use super::testbed::{Testbed, pipeline};
-use super::wait::SOON;
+use super::wait::TIMEOUT;
 
 const PAGE: &str = include_str!("../../docs/clients.md");
 
@@ -38,8 +38,8 @@ fn with(text: &str, values: &[(&str, &str)]) -> String {
 #[tokio::test]
 async fn a_supervisor_starts_with_the_documented_file() {
     let testbed = Testbed::new(&[]).await;
-    let dir = testbed.client("agent");
-    let collector = built("collector").join("otelcol-quiet");
+    let dir = testbed.client_dir("agent");
+    let collector = build("collector").join("otelcol-quiet");
     let store = dir.join("supervisor-store");
     let settings = with(
         blocks("Supervisor")[0],
@@ -55,7 +55,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
         ],
     );
     let _supervisor = Supervisor::run(&dir, StockVersion::Newest, &settings);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();
     for name in [
@@ -65,7 +65,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
         "ReportsAvailableComponents",
     ] {
         assert!(
-            capabilities.iter().any(|known| known == name),
+            capabilities.iter().any(|capability| capability == name),
             "no {name}: {agent:#}"
         );
     }
@@ -75,13 +75,13 @@ async fn a_supervisor_starts_with_the_documented_file() {
         .await;
     testbed.rest().assign("edge").await;
     testbed
-        .applied(agent["instance_uid"].as_str().unwrap(), SOON)
+        .wait_applied(agent["instance_uid"].as_str().unwrap(), TIMEOUT)
         .await;
 }
 
 async fn collector_starts(extension: &str, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let write = |name: &str, text: &str| std::fs::write(Path::new(&dir).join(name), text).unwrap();
     write(
         "extension.yaml",
@@ -92,7 +92,7 @@ async fn collector_starts(extension: &str, transport: Transport) {
         &dir,
         &["--config", "extension.yaml", "--config", "pipelines.yaml"],
     );
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
 }

@@ -8,12 +8,12 @@ use super::clients::{Collector, EXTENSION_SECRET, StockVersion, Transport};
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::server::{Server, Stopped};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 async fn start(testbed: &Testbed, transport: Transport) -> (Collector, String) {
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let collector = Collector::start(&dir, &testbed.server.opamp, transport);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     (
         collector,
         agent["instance_uid"].as_str().unwrap().to_owned(),
@@ -28,7 +28,7 @@ async fn check_read_only_agent(transport: Transport) {
     assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
     assert_components(&testbed, &uid).await;
     assert_health_tree(&testbed, &uid).await;
-    let effective = testbed.effective(&uid, "receivers").await;
+    let effective = testbed.wait_effective(&uid, "receivers").await;
     assert!(
         effective.contains("interop.api_key: \"[REDACTED]\""),
         "{effective}"
@@ -64,16 +64,16 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
     let mut testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     assert_health_tree(&testbed, &uid).await;
-    testbed.effective(&uid, "receivers").await;
+    testbed.wait_effective(&uid, "receivers").await;
     let before = testbed.rest().agent(&uid).await;
     let stopped = stop_server(testbed.server).await;
     testbed.server = Server::restart(stopped).await;
-    let after = testbed.connected(SOON).await;
+    let after = testbed.wait_connected(TIMEOUT).await;
     for field in ["instance_uid", "labels", "capabilities", "first_seen"] {
         assert_eq!(after[field], before[field], "{field}");
     }
     assert_health_tree(&testbed, &uid).await;
-    testbed.effective(&uid, "receivers").await;
+    testbed.wait_effective(&uid, "receivers").await;
 }
 
 #[tokio::test]
@@ -96,10 +96,10 @@ async fn the_extension_reconnects_after_the_server_was_killed_over_http() {
     check_server_restart(Transport::Http, Server::kill).await;
 }
 
-async fn state_becomes(testbed: &Testbed, uid: &str, state: &str) -> Value {
+async fn wait_for_state(testbed: &Testbed, uid: &str, state: &str) -> Value {
     let what = format!("the agent is {state}");
     testbed
-        .agent(uid, &what, SOON, |agent| agent["state"] == state)
+        .agent(uid, &what, TIMEOUT, |agent| agent["state"] == state)
         .await
 }
 
@@ -108,12 +108,12 @@ async fn the_extension_sends_a_disconnect_message() {
     let testbed = Testbed::new(&[]).await;
     let (collector, uid) = start(&testbed, Transport::WebSocket).await;
     collector.stop().await;
-    testbed.released(&uid).await;
+    testbed.wait_released(&uid).await;
 
     // the collector has no configured instance UID, so it reconnects as another agent
-    let dir = testbed.client("again");
+    let dir = testbed.client_dir("again");
     let _collector = Collector::start(&dir, &testbed.server.opamp, Transport::WebSocket);
-    let connected = until("another agent is connected", SOON, async || {
+    let connected = until("another agent is connected", TIMEOUT, async || {
         let mut agents = testbed.rest().agents().await;
         agents.retain(|agent| agent["state"] == "connected");
         (agents.len() == 1)
@@ -131,7 +131,7 @@ async fn a_killed_collector_is_disconnected() {
     let testbed = Testbed::new(&[]).await;
     let (collector, uid) = start(&testbed, Transport::WebSocket).await;
     collector.kill();
-    state_becomes(&testbed, &uid, "disconnected").await;
+    wait_for_state(&testbed, &uid, "disconnected").await;
 }
 
 /// A polling client sends no disconnect message, so its state depends on the time since the last poll.
@@ -139,8 +139,8 @@ async fn a_killed_collector_is_disconnected() {
 async fn a_collector_that_stops_polling_is_stale_and_then_disconnected() {
     let testbed = Testbed::new(&["opamp.heartbeat_window_seconds=6"]).await;
     let (collector, uid) = start(&testbed, Transport::Http).await;
-    let (_, mut stale) = tokio::join!(collector.stop(), state_becomes(&testbed, &uid, "stale"));
+    let (_, mut stale) = tokio::join!(collector.stop(), wait_for_state(&testbed, &uid, "stale"));
     let seen = stale["last_seen"].take();
-    let gone = state_becomes(&testbed, &uid, "disconnected").await;
+    let gone = wait_for_state(&testbed, &uid, "disconnected").await;
     assert_eq!(gone["last_seen"], seen, "{gone:#}");
 }

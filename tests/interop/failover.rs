@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::clients::{Supervisor, Transport};
 use super::testbed::pipeline;
-use super::wait::POLLED;
+use super::wait::POLL_TIMEOUT;
 use crate::support::cluster::Cluster;
 use crate::support::front;
 
@@ -27,11 +27,11 @@ fn owner(view: &Value) -> u64 {
 }
 
 /// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration.
-fn wait_until_managed(all: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
+fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
     let mut found = Value::Null;
     let path = format!("/agents/{uid}");
-    all.until_within(
-        POLLED,
+    cluster.until_within(
+        POLL_TIMEOUT,
         slot,
         &path,
         "the agent runs the desired configuration",
@@ -48,9 +48,9 @@ fn wait_until_managed(all: &Cluster, slot: u64, uid: &str, excluded: u64, hash: 
 }
 
 /// Returns the instance UID of the only agent.
-fn uid(all: &Cluster) -> String {
+fn uid(cluster: &Cluster) -> String {
     let mut uid = String::new();
-    all.until(1, "/agents", "one agent is connected", |view| {
+    cluster.until(1, "/agents", "one agent is connected", |view| {
         let agents = view["items"].as_array()?;
         let agent = agents.first().filter(|agent| agent["agent_type"] != "")?;
         agent["instance_uid"].as_str()?.clone_into(&mut uid);
@@ -61,53 +61,59 @@ fn uid(all: &Cluster) -> String {
 }
 
 /// Requests a restart and kills the leader after it was accepted. The restart must still succeed.
-fn restart_without_its_leader(all: &mut Cluster, uid: &str, owner: u64) {
+fn restart_without_its_leader(cluster: &mut Cluster, uid: &str, owner: u64) {
     // the leader is neither the owner of the agent nor the node that receives the request
     let receiver = owner;
-    let leader = all.other(owner);
-    if all.leader(owner) != leader {
-        all.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
-        all.until(owner, "/cluster", "it leads", |view| {
+    let leader = cluster.other_node(owner);
+    if cluster.leader(owner) != leader {
+        cluster.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
+        cluster.until(owner, "/cluster", "it leads", |view| {
             (view["leader_id"] == leader).then_some(())
         });
     }
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    let (status, accepted) = all.post(receiver, "/dispatches", &body);
-    all.kill(leader);
+    let (status, accepted) = cluster.post(receiver, "/dispatches", &body);
+    cluster.kill(leader);
     assert_eq!(status, 202, "{accepted:#}");
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let mut done = Value::Null;
-    all.until_within(POLLED, receiver, &path, "the restart is done", |view| {
-        done = view.clone();
-        (view["state"] == "done").then_some(())
-    });
+    cluster.until_within(
+        POLL_TIMEOUT,
+        receiver,
+        &path,
+        "the restart is done",
+        |view| {
+            done = view.clone();
+            (view["state"] == "done").then_some(())
+        },
+    );
     assert_eq!(done["counts"]["succeeded"], 1, "{done:#}");
 }
 
 #[test]
 fn a_supervisor_is_managed_while_nodes_are_killed() {
-    let mut all = Cluster::three_with(&SETTINGS);
+    let mut cluster = Cluster::three_with(&SETTINGS);
     let dir = TempDir::new().unwrap();
-    let (_proxy, proxy_address) = front::haproxy(&all, dir.path());
-    let first = all.assign_to(1, "edge", SELECTOR, &pipeline("first"));
+    let (_proxy, proxy_address) = front::haproxy(&cluster, dir.path());
+    let first = cluster.assign_to(1, "edge", SELECTOR, &pipeline("first"));
     let home = dir.path().join("agent");
     fs::create_dir(&home).unwrap();
     let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
-    let uid = uid(&all);
-    let dead = owner(&wait_until_managed(&all, 1, &uid, 0, &first));
+    let uid = uid(&cluster);
+    let killed = owner(&wait_until_managed(&cluster, 1, &uid, 0, &first));
 
-    let addresses = all.kill_in_place(dead);
-    let other = all.other(dead);
-    all.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
-    let second = all.assign_to(other, "edge", SELECTOR, &pipeline("second"));
-    let served = owner(&wait_until_managed(&all, other, &uid, dead, &second));
+    let addresses = cluster.kill_in_place(killed);
+    let other = cluster.other_node(killed);
+    cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
+    let second = cluster.assign_to(other, "edge", SELECTOR, &pipeline("second"));
+    let new_owner = owner(&wait_until_managed(&cluster, other, &uid, killed, &second));
     assert_eq!(supervisor.offers(), 2, "each version is offered once");
 
-    all.start_in_place(&addresses);
-    all.three_voters(other);
+    cluster.start_in_place(&addresses);
+    cluster.wait_for_three_voters(other);
     let before = supervisor.collector().unwrap();
-    restart_without_its_leader(&mut all, &uid, served);
-    wait_until_managed(&all, served, &uid, 0, &second);
+    restart_without_its_leader(&mut cluster, &uid, new_owner);
+    wait_until_managed(&cluster, new_owner, &uid, 0, &second);
     assert_ne!(supervisor.collector().unwrap(), before, "a new collector");
     assert_eq!((supervisor.restarts(), supervisor.offers()), (1, 2));
 }

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use super::clients::Transport;
 use super::library::{Agent, Library};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 const ULID: &str = "01J9ZC3V5M8Q2R4T6W8Y0A2C4E";
 
@@ -48,35 +48,39 @@ fn second_message() -> Vec<u8> {
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
 }
 
-async fn exchange(testbed: &Testbed, request: &[u8], enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+async fn exchange(
+    testbed: &Testbed,
+    request: &[u8],
+    is_complete: impl Fn(&[u8]) -> bool,
+) -> Vec<u8> {
     let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
     stream.write_all(request).await.unwrap();
-    read(&mut stream, enough).await
+    read(&mut stream, is_complete).await
 }
 
-async fn read(stream: &mut TcpStream, enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+async fn read(stream: &mut TcpStream, is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     let mut response = Vec::new();
     let reading = async {
-        while !enough(&response) && response.len() < RESPONSE_BYTES_MAX {
+        while !is_complete(&response) && response.len() < RESPONSE_BYTES_MAX {
             if stream.read_buf(&mut response).await.unwrap() == 0 {
                 break;
             }
         }
     };
-    let reading = tokio::time::timeout(SOON, reading).await;
+    let reading = tokio::time::timeout(TIMEOUT, reading).await;
     assert!(reading.is_ok(), "{}", String::from_utf8_lossy(&response));
     response
 }
 
 fn has_complete_head(response: &[u8]) -> bool {
-    response.windows(4).any(|four| four == b"\r\n\r\n")
+    response.windows(4).any(|window| window == b"\r\n\r\n")
 }
 
 /// Checks that the response is a `ServerErrorResponse` (field 2) with the type "bad request" (field 1 is 1) and a
 /// reason.
 fn assert_refused(message: &[u8]) {
     let text = String::from_utf8_lossy(message);
-    let bad_request = |four: &[u8]| four[0] == 0x12 && four[2..] == [0x08, 1];
+    let bad_request = |window: &[u8]| window[0] == 0x12 && window[2..] == [0x08, 1];
     assert!(message.windows(4).any(bad_request), "{message:?}");
     assert!(text.contains("instance_uid"), "{text}");
     assert!(message.len() < 512, "{} bytes", message.len());
@@ -85,17 +89,17 @@ fn assert_refused(message: &[u8]) {
 async fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
     testbed.rest().version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let transport = Transport::WebSocket;
     let agent = Agent::start(&dir, &testbed.server.opamp, Library::Go023, transport);
     let uid = agent.uid().await;
-    agent.known(testbed).await;
-    agent.applied(testbed, &uid, "first").await;
+    agent.wait_known(testbed).await;
+    agent.wait_applied(testbed, &uid, "first").await;
     (agent, uid)
 }
 
 async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: &str) {
-    until("the rejections are counted", SOON, async || {
+    until("the rejections are counted", TIMEOUT, async || {
         let rejected = testbed.rest().metric("ampora_opamp_frames_rejected_total");
         let rejected = rejected.await;
         let malformed = rejected
@@ -107,7 +111,7 @@ async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Ag
     assert_eq!(testbed.rest().agents().await.len(), 1);
     testbed.rest().version("edge", &pipeline("second")).await;
     testbed.rest().assign("edge").await;
-    agent.applied(testbed, uid, "second").await;
+    agent.wait_applied(testbed, uid, "second").await;
     assert_eq!(agent.connects(), 1);
     agent.assert_no_errors();
 }
@@ -131,7 +135,7 @@ async fn a_legacy_client_is_rejected_over_http() {
         );
         let request = [post.as_bytes(), &body].concat();
         let response = exchange(&testbed, &request, |_| false).await;
-        let head = response.windows(4).position(|four| four == b"\r\n\r\n");
+        let head = response.windows(4).position(|window| window == b"\r\n\r\n");
         let (head, message) = response.split_at(head.unwrap() + 4);
         let head = String::from_utf8(head.to_vec()).unwrap().to_lowercase();
         assert!(head.starts_with("http/1.1 200"), "{head}");

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::clients::Transport;
-use super::configurations::failed;
+use super::configurations::wait_failed;
 use super::library::{Agent, Library};
 use super::server::{Server, Stopped};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Number of polls after which the server would have offered a rejected configuration again.
 const POLLS: f64 = 3.0;
@@ -27,10 +27,10 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
 const STOPS_WITHIN: Duration = Duration::from_secs(6);
 
 /// Number of attempts on a busy machine.
-const STOPS: usize = 3;
+const STOP_ATTEMPTS: usize = 3;
 
 async fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let agent = Agent::start(&dir, &testbed.server.opamp, library, transport);
     let uid = agent.uid().await;
     (agent, uid)
@@ -59,23 +59,23 @@ fn assert_described(record: &Value, uid: &str, library: Library, transport: Tran
 async fn is_configured(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (mut agent, uid) = start(&testbed, library, transport).await;
-    let record = agent.known(&testbed).await;
+    let record = agent.wait_known(&testbed).await;
     assert_described(&record, &uid, library, transport);
     assert_eq!(record["config"]["status"], "unset", "{record:#}");
     for marker in ["first", "second"] {
         assign(&testbed, &pipeline(marker)).await;
-        agent.applied(&testbed, &uid, marker).await;
+        agent.wait_applied(&testbed, &uid, marker).await;
         if library.capabilities().contains(&"ReportsEffectiveConfig") {
-            testbed.effective(&uid, marker).await;
+            testbed.wait_effective(&uid, marker).await;
         }
     }
     assert_eq!(agent.offers(), 2);
 
     assign(&testbed, "refuse-me: true").await;
-    failed(&testbed, &uid, "this agent refuses it").await;
+    wait_failed(&testbed, &uid, "this agent refuses it").await;
     if transport == Transport::Http {
         let received = frames(&testbed).await;
-        until("the agent polls", SOON, async || {
+        until("the agent polls", TIMEOUT, async || {
             let more = frames(&testbed).await - received;
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         })
@@ -87,7 +87,7 @@ async fn is_configured(library: Library, transport: Transport) {
         "a failed configuration was offered again"
     );
     assign(&testbed, &pipeline("healed")).await;
-    agent.applied(&testbed, &uid, "healed").await;
+    agent.wait_applied(&testbed, &uid, "healed").await;
     assert_eq!(agent.offers(), 4);
 
     agent.assert_no_errors();
@@ -103,15 +103,15 @@ async fn check_server_restart(
     let mut testbed = Testbed::new(&[]).await;
     assign(&testbed, &pipeline("first")).await;
     let (mut agent, uid) = start(&testbed, library, transport).await;
-    agent.known(&testbed).await;
-    let before = agent.applied(&testbed, &uid, "first").await;
+    agent.wait_known(&testbed).await;
+    let before = agent.wait_applied(&testbed, &uid, "first").await;
     let (offers, connects) = (agent.offers(), agent.connects());
     if agent.is_silent() {
         wait_until_all_idle(&testbed).await;
     }
 
     let stopped = stop_server(testbed.server).await;
-    until("the agent has lost the server", SOON, async || {
+    until("the agent has lost the server", TIMEOUT, async || {
         let failures = agent.failures();
         (failures > 0).then_some(()).ok_or_else(String::new)
     })
@@ -121,14 +121,14 @@ async fn check_server_restart(
         wait_for_idle_reconnect(&testbed, &agent, connects).await;
     }
     let after = testbed
-        .agent(&uid, "the agent has reconnected", POLLED, |after| {
+        .agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
             after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
         })
         .await;
     for field in ["first_seen", "group", "agent_type", "capabilities"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    agent.applied(&testbed, &uid, "first").await;
+    agent.wait_applied(&testbed, &uid, "first").await;
     assert_eq!(
         agent.offers(),
         offers,
@@ -136,7 +136,7 @@ async fn check_server_restart(
     );
 
     assign(&testbed, &pipeline("second")).await;
-    agent.applied(&testbed, &uid, "second").await;
+    agent.wait_applied(&testbed, &uid, "second").await;
     assert_eq!(testbed.rest().agents().await.len(), 1);
     assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
     agent.assert_no_errors();
@@ -146,7 +146,7 @@ async fn check_server_restart(
 /// that could not be sent before.
 async fn wait_until_all_idle(testbed: &Testbed) {
     let received = Cell::new((frames(testbed).await, 0));
-    until("all agents are idle", SOON, async || {
+    until("all agents are idle", TIMEOUT, async || {
         let (count, checks) = received.get();
         let now = frames(testbed).await;
         let checks = if now == count { checks + 1 } else { 0 };
@@ -159,7 +159,7 @@ async fn wait_until_all_idle(testbed: &Testbed) {
 /// Waits until an agent has reconnected and is idle. The server must keep the connection until the agent sends
 /// something.
 async fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usize) {
-    until("the agent has connected again", POLLED, async || {
+    until("the agent has connected again", POLL_TIMEOUT, async || {
         let more = agent.connects() - connects;
         (more > 0).then_some(()).ok_or_else(String::new)
     })
@@ -209,9 +209,9 @@ clients! {
 async fn check_disconnect(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start(&testbed, library, transport).await;
-    agent.known(&testbed).await;
+    agent.wait_known(&testbed).await;
     agent.stop().await;
-    testbed.released(&uid).await;
+    testbed.wait_released(&uid).await;
     assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
     assert_eq!(testbed.rest().agents().await.len(), 1);
 }
@@ -244,31 +244,31 @@ async fn a_java_agent_is_served_once_it_has_reported_its_description() {
     let testbed = Testbed::new(&[]).await;
     assign(&testbed, &pipeline("first")).await;
     let (agent, uid) = start(&testbed, Library::Java, Transport::WebSocket).await;
-    until("the agent is counted as undescribed", SOON, async || {
+    until("the agent is counted as undescribed", TIMEOUT, async || {
         let counts = testbed.rest().metric("ampora_agents_undescribed").await;
         let is_counted = counts.iter().any(|(_, count)| *count > 0.0);
         is_counted.then_some(()).ok_or_else(String::new)
     })
     .await;
     assert!(testbed.rest().agents().await.is_empty());
-    agent.known(&testbed).await;
-    let record = agent.applied(&testbed, &uid, "first").await;
+    agent.wait_known(&testbed).await;
+    let record = agent.wait_applied(&testbed, &uid, "first").await;
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
 }
 
 /// The Java client never answers a Close frame. A shutdown of the server must not wait for it.
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
-    for _ in 0..STOPS {
+    for _ in 0..STOP_ATTEMPTS {
         let testbed = Testbed::new(&[]).await;
         let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket).await;
-        agent.known(&testbed).await;
+        agent.wait_known(&testbed).await;
         let stopped = tokio::time::timeout(STOPS_WITHIN, testbed.server.stop());
         if stopped.await.is_ok() {
             return;
         }
     }
-    panic!("the server waited {STOPS} times");
+    panic!("the server waited {STOP_ATTEMPTS} times");
 }
 
 /// Agents above the limit receive UNAVAILABLE in a message. They wait as long as they are told or as their library
@@ -278,7 +278,7 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     let mut testbed = Testbed::new(&["agents.max=1"]).await;
     assign(&testbed, &pipeline("first")).await;
     let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket).await;
-    testbed.connected(SOON).await;
+    testbed.wait_connected(TIMEOUT).await;
     let mut waiting = Vec::new();
     for (library, transport) in [
         (Library::Go025, Transport::Http),
@@ -287,10 +287,10 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         (Library::Java, Transport::WebSocket),
         (Library::Java, Transport::Http),
     ] {
-        let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
+        let dir = testbed.client_dir(&format!("{}-{}", library.name(), transport.name()));
         let agent =
             Agent::start_with_short_interval(&dir, &testbed.server.opamp, library, transport);
-        until("the agent is rejected", SOON, async || {
+        until("the agent is rejected", TIMEOUT, async || {
             let refusals = agent.refusals();
             (refusals > 0).then_some(()).ok_or_else(String::new)
         })
@@ -314,6 +314,6 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
             known.then_some(()).ok_or(format!("{agents:#?}"))
         })
         .await;
-        agent.applied(&testbed, uid, "first").await;
+        agent.wait_applied(&testbed, uid, "first").await;
     }
 }

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::clients::{Transport, built};
+use super::clients::{Transport, build};
 use super::process::Process;
 use super::testbed::Testbed;
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// A version of a client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +109,7 @@ impl Agent {
             Transport::Http => "http",
         };
         let name = library.name();
-        let program = built(name).join(name);
+        let program = build(name).join(name);
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
         let arguments = [&[endpoint.as_str(), name], more].concat();
         let process = Process::start("agent", &program, &arguments, dir);
@@ -123,7 +123,7 @@ impl Agent {
             Transport::Http => "https",
         };
         let name = Library::Go023.name();
-        let program = built(name).join(name).display().to_string();
+        let program = build(name).join(name).display().to_string();
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
         let trusts = format!("SSL_CERT_FILE={}", authority.display());
         let arguments = [trusts.as_str(), &program, &endpoint, name];
@@ -147,7 +147,7 @@ impl Agent {
 
     /// Returns the instance UID that the agent has chosen, in the format of the REST API.
     pub(crate) async fn uid(&self) -> String {
-        let uid = until("the agent has printed its UID", SOON, async || {
+        let uid = until("the agent has printed its UID", TIMEOUT, async || {
             let printed = self.process.output();
             let uid = printed.lines().find_map(|line| line.strip_prefix("uid "));
             uid.map(|uid| uid.replace('-', "")).ok_or(printed)
@@ -211,9 +211,9 @@ impl Agent {
     }
 
     /// Waits until the server knows the agent and returns its record.
-    pub(crate) async fn known(&self, testbed: &Testbed) -> Value {
+    pub(crate) async fn wait_known(&self, testbed: &Testbed) -> Value {
         if self.is_silent() {
-            until("the agent is connected", SOON, async || {
+            until("the agent is connected", TIMEOUT, async || {
                 let seen = self.connects();
                 (seen > 0)
                     .then_some(())
@@ -222,11 +222,11 @@ impl Agent {
             .await;
             self.touch();
         }
-        testbed.connected(SOON).await
+        testbed.wait_connected(TIMEOUT).await
     }
 
     /// Waits until the server reports that the agent runs the desired configuration, and the agent agrees.
-    pub(crate) async fn applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
+    pub(crate) async fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
         let is_applied = |agent: &Value| {
             let config = &agent["config"];
             self.applied_config().contains(marker)
@@ -236,7 +236,12 @@ impl Agent {
                 && config["drifted"] == false
         };
         testbed
-            .agent(uid, "the configuration is applied", POLLED, is_applied)
+            .agent(
+                uid,
+                "the configuration is applied",
+                POLL_TIMEOUT,
+                is_applied,
+            )
             .await
     }
 

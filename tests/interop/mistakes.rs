@@ -1,9 +1,9 @@
 //! Common mistakes of operators with real supervisors. The reported error must point to the cause.
 
 use super::clients::{Settings, Supervisor, Transport};
-use super::configurations::failed;
+use super::configurations::wait_failed;
 use super::testbed::{Testbed, pipeline};
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 /// The configuration contains the opamp extension, which is meant for collectors without a supervisor.
 ///
@@ -13,8 +13,8 @@ async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
     let testbed = Testbed::new(&[]).await;
     let opamp = &testbed.server.opamp;
     let settings = Settings::new(opamp, Transport::WebSocket);
-    let _supervisor = Supervisor::with(&testbed.client("agent"), &settings);
-    let agent = testbed.connected(SOON).await;
+    let _supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     let extension = format!(
         "extensions: {{opamp: {{server: {{ws: {{endpoint: \"ws://{opamp}/v1/opamp\", tls: {{insecure: true}}}}}}}}}}\n"
@@ -24,7 +24,7 @@ async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
         .version("edge", &(extension + &pipeline("direct")))
         .await;
     testbed.rest().assign("edge").await;
-    failed(&testbed, uid, "extension `opamp`").await;
+    wait_failed(&testbed, uid, "extension `opamp`").await;
 }
 
 /// A collector exits if its port is in use, regardless of its configuration.
@@ -39,16 +39,16 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
         ("telling", &["collector_crash_log_snippet_kib: 1024"][..]),
     ] {
         settings.agent = agent;
-        let dir = testbed.client(name);
+        let dir = testbed.client_dir(name);
         let supervisor = Supervisor::with(&dir, &settings);
-        let agent = testbed.connected(SOON).await;
+        let agent = testbed.wait_connected(TIMEOUT).await;
         let uid = agent["instance_uid"].as_str().unwrap().to_owned();
         let yaml = pipeline(name).replace("127.0.0.1:0", &format!("127.0.0.1:{port}"));
         testbed.rest().version("edge", &yaml).await;
         testbed.rest().assign("edge").await;
-        failed(&testbed, &uid, "exited unexpectedly").await;
+        wait_failed(&testbed, &uid, "exited unexpectedly").await;
         let view = testbed
-            .agent(&uid, "the agent is unhealthy", SOON, |agent| {
+            .agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| {
                 agent["health"]["healthy"] == false
             })
             .await;
@@ -69,13 +69,13 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
             assert!(log.contains("address already in use"), "{log}");
         }
         supervisor.stop().await;
-        testbed.released(&uid).await;
+        testbed.wait_released(&uid).await;
         testbed
             .rest()
             .delete(&format!("/agents/{uid}"))
             .await
             .ok(204);
-        until("the agent is removed", SOON, async || {
+        until("the agent is removed", TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
             agents
                 .is_empty()

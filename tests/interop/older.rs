@@ -3,19 +3,19 @@
 use serde_json::json;
 
 use super::clients::{Settings, StockVersion, Supervisor, Transport};
-use super::configurations::failed;
+use super::configurations::wait_failed;
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::dispatches::{assert_succeeded, dispatch};
 use super::testbed::{REFUSED, Testbed, pipeline};
-use super::wait::{POLLED, SOON};
+use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
 #[tokio::test]
 async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.stock = StockVersion::V0149;
-    let supervisor = Supervisor::with(&testbed.client("agent"), &settings);
-    let agent = testbed.connected(SOON).await;
+    let supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
+    let agent = testbed.wait_connected(TIMEOUT).await;
     assert_described(&agent, Transport::WebSocket, settings.stock);
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_components(&testbed, uid).await;
@@ -23,23 +23,23 @@ async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     let rest = testbed.rest();
     rest.version("edge", &pipeline("first")).await;
     rest.assign("edge").await;
-    testbed.applied(uid, SOON).await;
-    testbed.effective(uid, "interop.marker: first").await;
+    testbed.wait_applied(uid, TIMEOUT).await;
+    testbed.wait_effective(uid, "interop.marker: first").await;
     assert_health_tree(&testbed, uid).await;
 
     rest.version("edge", REFUSED).await;
     rest.assign("edge").await;
-    failed(&testbed, uid, "exited unexpectedly").await;
+    wait_failed(&testbed, uid, "exited unexpectedly").await;
     rest.version("edge", &pipeline("healed")).await;
     rest.assign("edge").await;
-    testbed.effective(uid, "interop.marker: healed").await;
-    testbed.applied(uid, POLLED).await;
+    testbed.wait_effective(uid, "interop.marker: healed").await;
+    testbed.wait_applied(uid, POLL_TIMEOUT).await;
     assert_eq!(supervisor.offers(), 3);
 
     let collector = supervisor.collector();
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    assert_succeeded(&dispatch(&testbed, &body, POLLED).await, uid);
+    assert_succeeded(&dispatch(&testbed, &body, POLL_TIMEOUT).await, uid);
     assert_ne!(supervisor.collector(), collector);
     supervisor.stop().await;
-    testbed.released(uid).await;
+    testbed.wait_released(uid).await;
 }

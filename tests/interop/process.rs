@@ -1,4 +1,4 @@
-//! A process with a process group of its own. It ends with its owner.
+//! Runs a program in its own process group, which is killed when the handle is dropped.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 /// A running program. Dropping it kills its whole process group. It is also killed when the test process dies.
 #[derive(Debug)]
@@ -30,8 +30,8 @@ impl Process {
             .unwrap();
         // processes that a script starts in the background ignore SIGINT, and child processes inherit that
         let mut command = Command::new("setpriv");
-        let ours = std::env::vars_os().map(|(name, _)| name);
-        for name in ours.filter(|name| name.to_string_lossy().contains("AMPORA_")) {
+        let variables = std::env::vars_os().map(|(name, _)| name);
+        for name in variables.filter(|name| name.to_string_lossy().contains("AMPORA_")) {
             command.env_remove(name);
         }
         let child = command
@@ -55,7 +55,7 @@ impl Process {
 
     /// Waits until the process has ended by itself.
     pub(crate) async fn ended(self) -> ExitStatus {
-        self.ended_within(SOON).await
+        self.ended_within(TIMEOUT).await
     }
 
     /// Like [`Self::ended`], with another time limit.

@@ -3,16 +3,16 @@
 
 use super::clients::{Collector, Settings, Supervisor, Transport};
 use super::testbed::{REFUSED, Testbed, pipeline};
-use super::wait::{POLLED, SOON};
+use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
 /// Starts a supervisor and waits until it runs the first version.
-async fn running(testbed: &Testbed, settings: &Settings) -> (Supervisor, String) {
-    let supervisor = Supervisor::with(&testbed.client("agent"), settings);
-    let agent = testbed.connected(SOON).await;
+async fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor, String) {
+    let supervisor = Supervisor::with(&testbed.client_dir("agent"), settings);
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
     testbed.rest().version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
-    testbed.applied(&uid, POLLED).await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
 }
 
@@ -25,7 +25,7 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     settings.agent = &["automatic_config_rollback: true"];
     // The rollback is reported after this time. From 6 s on, the server assumes a slow start-up and retries once.
     settings.apply = "4s";
-    let (supervisor, uid) = running(&testbed, &settings).await;
+    let (supervisor, uid) = start_configured(&testbed, &settings).await;
     // If the collector starts slowly, the first version is offered twice.
     let offers = supervisor.offers();
     testbed.rest().version("edge", REFUSED).await;
@@ -38,11 +38,16 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
             && agent["health"]["healthy"] == true
     };
     let agent = testbed
-        .agent(&uid, "the agent has reverted the version", POLLED, is_back)
+        .agent(
+            &uid,
+            "the agent has reverted the version",
+            POLL_TIMEOUT,
+            is_back,
+        )
         .await;
     let error = agent["config"]["error"].as_str().unwrap();
     assert!(error.contains("exited unexpectedly"), "{agent:#}");
-    testbed.effective(&uid, "interop.marker: first").await;
+    testbed.wait_effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), offers + 1);
     let group = testbed.rest().get("/groups/everyone").await.ok(200);
     assert_eq!(
@@ -57,7 +62,7 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
 #[tokio::test]
 async fn the_original_configuration_is_shown_without_its_secrets() {
     let testbed = Testbed::new(&[]).await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let yaml = format!(
         "extensions:
   opamp:
@@ -74,9 +79,9 @@ service:
     );
     std::fs::write(dir.join("raw.yaml"), yaml).unwrap();
     let _collector = Collector::run(&dir, &["--config", "raw.yaml"]);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    testbed.effective(uid, "reports_raw_config").await;
+    testbed.wait_effective(uid, "reports_raw_config").await;
     let path = format!("/agents/{uid}/effective-config");
     let view = testbed.rest().get(&path).await.ok(200);
     let names: Vec<_> = view["files"]
@@ -99,7 +104,7 @@ mod nightly {
         let testbed = Testbed::new(&[]).await;
         let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
         settings.agent = options;
-        let (_supervisor, uid) = running(&testbed, &settings).await;
+        let (_supervisor, uid) = start_configured(&testbed, &settings).await;
         let rest = testbed.rest();
         rest.version("edge", REFUSED).await;
         let plan = json!({
@@ -111,7 +116,7 @@ mod nightly {
         });
         let started = rest.post("/rollouts", &plan).await.ok(201);
         let path = format!("/rollouts/{}", started["id"].as_str().unwrap());
-        crate::interop::wait::until("the rollback", POLLED, async || {
+        crate::interop::wait::until("the rollback", POLL_TIMEOUT, async || {
             let rollout = rest.get(&path).await.ok(200);
             (rollout["state"] == "rolled_back")
                 .then_some(())
@@ -119,14 +124,14 @@ mod nightly {
         })
         .await;
         testbed
-            .agent(&uid, "the collector runs again", POLLED, |agent| {
+            .agent(&uid, "the collector runs again", POLL_TIMEOUT, |agent| {
                 let config = &agent["config"];
                 config["status"] == "applied"
                     && config["reported_hash"] == started["from"]["hash"]
                     && agent["health"]["healthy"] == true
             })
             .await;
-        testbed.effective(&uid, "interop.marker: first").await;
+        testbed.wait_effective(&uid, "interop.marker: first").await;
         let rollout = rest.get(&path).await.ok(200);
         assert_eq!(rollout["stages"][0]["failed"], 1, "{rollout:#}");
         assert_eq!(rollout["stages"][1]["state"], "pending");

@@ -26,8 +26,8 @@ impl ApiResponse {
         self.body
     }
 
-    /// Like [`Self::ok`], but another status is an error with which the caller may retry.
-    pub(crate) fn has(self, status: u16) -> Result<Value, String> {
+    /// Like [`Self::ok`], but returns an error for any other status, so that the caller can retry.
+    pub(crate) fn try_ok(self, status: u16) -> Result<Value, String> {
         if self.status == status {
             Ok(self.body)
         } else {
@@ -125,7 +125,7 @@ impl Rest {
         samples.collect()
     }
 
-    /// Returns the number of rejected messages: for other reasons than `overload`, and for `overload`.
+    /// Returns two counts of rejected messages: those with any reason except `overload`, and those with `overload`.
     pub(crate) async fn rejected(&self) -> (f64, f64) {
         let counts = self.metric("ampora_opamp_frames_rejected_total").await;
         let overload = |labels: &str| labels.contains("\"overload\"");

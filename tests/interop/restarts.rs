@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::clients::{Supervisor, Transport};
-use super::configurations::running;
+use super::configurations::start_configured;
 use super::server::{Server, Stopped};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{POLLED, SOON};
+use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
 /// Returns the fields of an agent that must be the same before and after.
 fn stable_fields(agent: &Value) -> Value {
@@ -30,7 +30,7 @@ fn stable_fields_after_restart(agent: &Value) -> Value {
 /// Stops the server with `stop_server` and starts it again on the same port.
 async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> Stopped) {
     let mut testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, transport).await;
+    let (supervisor, uid) = start_configured(&testbed, transport).await;
     let before = testbed.rest().agent(&uid).await;
     let (collector, offers) = (supervisor.collector(), supervisor.offers());
 
@@ -41,10 +41,10 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
         assert_eq!(kept_at_once[field], before[field], "{field}");
     }
 
-    let after = testbed.connected(POLLED).await;
+    let after = testbed.wait_connected(POLL_TIMEOUT).await;
     assert_eq!(after["instance_uid"], uid);
     assert!(after["fence"].as_u64() > before["fence"].as_u64());
-    let after = testbed.applied(&uid, SOON).await;
+    let after = testbed.wait_applied(&uid, TIMEOUT).await;
     assert_eq!(stable_fields(&after), stable_fields(&before));
     assert_eq!(
         (supervisor.collector(), supervisor.offers()),
@@ -53,8 +53,8 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
 
     testbed.rest().version("edge", &pipeline("second")).await;
     testbed.rest().assign("edge").await;
-    testbed.effective(&uid, "interop.marker: second").await;
-    testbed.applied(&uid, POLLED).await;
+    testbed.wait_effective(&uid, "interop.marker: second").await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
 }
 
 #[tokio::test]
@@ -81,10 +81,10 @@ async fn the_server_can_be_killed_and_started_over_http() {
 #[tokio::test]
 async fn a_supervisor_disconnects_and_reconnects() {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
-    let gone = testbed.released(&uid).await;
+    let gone = testbed.wait_released(&uid).await;
     assert_eq!(gone["group"], "everyone", "{gone:#}");
 
     testbed.rest().version("edge", &pipeline("second")).await;
@@ -93,12 +93,12 @@ async fn a_supervisor_disconnects_and_reconnects() {
     assert_eq!(waiting["config"]["why"], "offline", "{waiting:#}");
     assert_eq!(waiting["config"]["drifted"], true, "{waiting:#}");
 
-    let supervisor = Supervisor::again(&dir);
-    let after = testbed.connected(SOON).await;
+    let supervisor = Supervisor::restart(&dir);
+    let after = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(after["instance_uid"], uid);
     assert_eq!(after["first_seen"], before["first_seen"]);
-    testbed.effective(&uid, "interop.marker: second").await;
-    testbed.applied(&uid, SOON).await;
+    testbed.wait_effective(&uid, "interop.marker: second").await;
+    testbed.wait_applied(&uid, TIMEOUT).await;
     assert_eq!(supervisor.offers(), 2);
 }
 
@@ -106,17 +106,17 @@ async fn a_supervisor_disconnects_and_reconnects() {
 #[tokio::test]
 async fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
     let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
     testbed
-        .agent(&uid, "the agent is disconnected", SOON, |agent| {
+        .agent(&uid, "the agent is disconnected", TIMEOUT, |agent| {
             agent["state"] == "disconnected"
         })
         .await;
-    let supervisor = Supervisor::again(&dir);
-    testbed.connected(SOON).await;
-    let after = testbed.applied(&uid, SOON).await;
+    let supervisor = Supervisor::restart(&dir);
+    testbed.wait_connected(TIMEOUT).await;
+    let after = testbed.wait_applied(&uid, TIMEOUT).await;
     assert_eq!(
         stable_fields_after_restart(&after),
         stable_fields_after_restart(&before)

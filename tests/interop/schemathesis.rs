@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::clients::built;
+use super::clients::build;
 use super::process::Process;
 use super::testbed::{Testbed, pipeline};
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 /// Time limit, ten times as long as on an idle machine.
-const WITHIN: Duration = Duration::from_secs(600);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of agents.
 const AGENTS: &str = "5";
@@ -27,8 +27,13 @@ async fn create_fixtures(testbed: &Testbed) -> Process {
     let url = format!("ws://{}/v1/opamp", testbed.server.opamp);
     let arguments = ["simulate", "agents", "--opamp-url", &url, "--count", AGENTS];
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_ampora"));
-    let agents = Process::start("simulate", program, &arguments, &testbed.client("agents"));
-    until("the agents are connected", SOON, async || {
+    let agents = Process::start(
+        "simulate",
+        program,
+        &arguments,
+        &testbed.client_dir("agents"),
+    );
+    until("the agents are connected", TIMEOUT, async || {
         let found = testbed.rest().agents().await.len().to_string();
         if found == AGENTS { Ok(()) } else { Err(found) }
     })
@@ -40,14 +45,14 @@ async fn create_fixtures(testbed: &Testbed) -> Process {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_conforms_to_the_document() {
-    let program = built("schemathesis").join("schemathesis");
+    let program = build("schemathesis").join("schemathesis");
     let testbed = Testbed::new(&["admin.trusted_proxies=127.0.0.0/8"]).await;
     let _agents = create_fixtures(&testbed).await;
     let (url, token) = testbed.rest().url_and_token();
-    let dir = testbed.client("schemathesis");
+    let dir = testbed.client_dir("schemathesis");
     let run = Process::start("schemathesis", &program, &[&url, &token], &dir);
     let log = dir.join("schemathesis.log");
-    let ended = run.ended_within(WITHIN).await;
+    let ended = run.ended_within(RUN_TIMEOUT).await;
     let printed = std::fs::read_to_string(log).unwrap();
     assert!(ended.success(), "{printed}");
     // all phases were run, and the token is still valid

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::clients::{Supervisor, Transport};
 use super::library::Agent;
 use super::testbed::{Testbed, pipeline};
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// The TLS files of a listener, and the authority that signs them.
 struct Files {
@@ -59,7 +59,7 @@ impl Files {
     async fn renew(&self, testbed: &Testbed) {
         self.sign();
         testbed.server.signal(Signal::SIGHUP);
-        until("the new certificate is in use", SOON, async || {
+        until("the new certificate is in use", TIMEOUT, async || {
             let counts = testbed.rest().metric("ampora_tls_reloads_total").await;
             let reloaded = |(labels, count): &(String, f64)| {
                 labels.contains("\"opamp\"") && labels.contains("\"reloaded\"") && *count > 0.0
@@ -81,17 +81,17 @@ async fn assign(testbed: &Testbed, marker: &str) {
 async fn supervisor_is_served(transport: Transport) {
     let files = Files::new();
     let testbed = files.testbed().await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let authority = files.path("ca.pem");
     let supervisor = Supervisor::secure(&dir, &testbed.server.opamp, transport, &authority);
-    let agent = testbed.connected(SOON).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     let uid = agent["instance_uid"].as_str().unwrap();
     assign(&testbed, "first").await;
-    testbed.applied(uid, POLLED).await;
+    testbed.wait_applied(uid, POLL_TIMEOUT).await;
     files.renew(&testbed).await;
     assign(&testbed, "second").await;
-    testbed.effective(uid, "second").await;
+    testbed.wait_effective(uid, "second").await;
     drop(supervisor);
 }
 
@@ -108,7 +108,7 @@ async fn a_supervisor_connects_by_https_with_a_private_authority() {
 async fn go_is_served(transport: Transport) {
     let files = Files::new();
     let testbed = files.testbed().await;
-    let dir = testbed.client("agent");
+    let dir = testbed.client_dir("agent");
     let mut agent = Agent::secure(
         &dir,
         &testbed.server.opamp,
@@ -116,10 +116,10 @@ async fn go_is_served(transport: Transport) {
         Path::new(&files.path("ca.pem")),
     );
     let uid = agent.uid().await;
-    agent.known(&testbed).await;
+    agent.wait_known(&testbed).await;
     for marker in ["first", "second"] {
         assign(&testbed, marker).await;
-        agent.applied(&testbed, &uid, marker).await;
+        agent.wait_applied(&testbed, &uid, marker).await;
         files.renew(&testbed).await;
     }
     agent.assert_no_errors();
@@ -145,10 +145,11 @@ async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let plain = Testbed::new(&[]).await;
     let (transport, authority) = (Transport::WebSocket, others.path("ca.pem"));
     let opamp = &secure.server.opamp;
-    let _without = Supervisor::start(&secure.client("without"), opamp, transport);
-    let _stranger = Supervisor::secure(&secure.client("stranger"), opamp, transport, &authority);
+    let _without = Supervisor::start(&secure.client_dir("without"), opamp, transport);
+    let _stranger =
+        Supervisor::secure(&secure.client_dir("stranger"), opamp, transport, &authority);
     let _with = Supervisor::secure(
-        &plain.client("with"),
+        &plain.client_dir("with"),
         &plain.server.opamp,
         transport,
         &authority,
@@ -158,7 +159,7 @@ async fn a_failed_tls_handshake_is_logged_with_the_reason() {
         (&secure, "it may not trust the authority"),
         (&plain, "it uses TLS, but opamp.tls is not set"),
     ] {
-        until(reason, POLLED, async || {
+        until(reason, POLL_TIMEOUT, async || {
             let refusals = testbed.server.refusals();
             let count = refusals.iter().filter(|line| line.contains(reason)).count();
             (count == 1).then_some(()).ok_or(format!("{refusals:#?}"))

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::process::Process;
 use super::rest::Rest;
-use super::wait::{SOON, until};
+use super::wait::{TIMEOUT, until};
 
 /// A running node.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Server {
         let program = Path::new(env!("CARGO_BIN_EXE_ampora"));
         let process = Process::start("ampora", program, &arguments, &dir);
         let process = std::cell::RefCell::new(process);
-        let running = until("the server is ready", SOON, async || {
+        let running = until("the server is ready", TIMEOUT, async || {
             process.borrow_mut().check_alive();
             let text = fs::read_to_string(dir.join("data/node.json")).unwrap_or_default();
             let running: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::rest::Rest;
 use super::server::Server;
-use super::wait::{POLLED, SOON, until};
+use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// A server, and space for the data of clients.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Testbed {
     }
 
     /// Creates a directory for a client.
-    pub(crate) fn client(&self, name: &str) -> PathBuf {
+    pub(crate) fn client_dir(&self, name: &str) -> PathBuf {
         let dir = self.dir.0.path().join(name);
         fs::create_dir(&dir).unwrap();
         dir
@@ -53,7 +53,7 @@ impl Testbed {
     }
 
     /// Waits until there is exactly one agent, which is connected and has reported its description, and returns it.
-    pub(crate) async fn connected(&self, within: Duration) -> Value {
+    pub(crate) async fn wait_connected(&self, within: Duration) -> Value {
         until("one agent is connected", within, async || {
             let mut agents = self.rest().agents().await;
             match agents.pop() {
@@ -91,15 +91,15 @@ impl Testbed {
 
     /// Waits until an agent has disconnected and no node owns its session, and returns it. The session is released in
     /// the log a moment later.
-    pub(crate) async fn released(&self, uid: &str) -> Value {
-        self.agent(uid, "the agent is gone", SOON, |agent| {
+    pub(crate) async fn wait_released(&self, uid: &str) -> Value {
+        self.agent(uid, "the agent is gone", TIMEOUT, |agent| {
             agent["state"] == "disconnected" && agent["owner_node"].is_null()
         })
         .await
     }
 
     /// Waits until an agent runs the desired configuration and is healthy, and returns it.
-    pub(crate) async fn applied(&self, uid: &str, within: Duration) -> Value {
+    pub(crate) async fn wait_applied(&self, uid: &str, within: Duration) -> Value {
         let agent = self
             .agent(uid, "the configuration is applied", within, |agent| {
                 let config = &agent["config"];
@@ -117,24 +117,28 @@ impl Testbed {
     }
 
     /// Waits until the effective configuration of an agent contains `text`, and returns it.
-    pub(crate) async fn effective(&self, uid: &str, text: &str) -> String {
+    pub(crate) async fn wait_effective(&self, uid: &str, text: &str) -> String {
         let path = format!("/agents/{uid}/effective-config");
-        let body = until("the effective configuration has it", POLLED, async || {
-            let response = self.rest().get(&path).await;
-            let response = response.has(200)?;
-            assert_eq!(response["redacted"], true);
-            let files = response["files"].as_array().unwrap();
-            let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
-            let body = pairs(&bodies.collect::<Vec<_>>().join("\n"));
-            body.contains(text).then_some(body.clone()).ok_or(body)
-        });
+        let body = until(
+            "the effective configuration has it",
+            POLL_TIMEOUT,
+            async || {
+                let response = self.rest().get(&path).await;
+                let response = response.try_ok(200)?;
+                assert_eq!(response["redacted"], true);
+                let files = response["files"].as_array().unwrap();
+                let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
+                let body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
+                body.contains(text).then_some(body.clone()).ok_or(body)
+            },
+        );
         body.await
     }
 }
 
 /// Replaces the lines `- name: KEY` and `value: VALUE`, with which newer collectors report attributes, by `KEY:
 /// VALUE`.
-fn pairs(text: &str) -> String {
+fn join_attributes(text: &str) -> String {
     let mut joined = String::new();
     let mut name = None;
     for line in text.lines() {

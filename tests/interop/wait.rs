@@ -6,10 +6,10 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Time limit for conditions that do not depend on a timer. It is generous, because the machine may be busy.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time limit for conditions that depend on the next poll of a supervisor over HTTP, which comes every 30 s.
-pub(crate) const POLLED: Duration = Duration::from_secs(105);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(105);
 
 /// Calls `check` until it returns a value.
 ///

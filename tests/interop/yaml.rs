@@ -8,19 +8,19 @@ use ampora::collector::yaml::{self, YamlSummary};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::clients::built;
+use super::clients::build;
 
 /// Number of files. `AMPORA_YAML_FILES` sets another one.
 const FILES: u64 = 600;
 /// Number of differences that are printed.
-const SHOWN: usize = 10;
+const PRINTED_MAX: usize = 10;
 const SEEDS: [&str; 3] = [
     include_str!("yaml/connectors.yaml"),
     include_str!("yaml/gateway.yaml"),
     include_str!("yaml/logs.yaml"),
 ];
 /// Texts that are inserted into files.
-const PIECES: &[&str] = &[
+const FRAGMENTS: &[&str] = &[
     "\t",
     " ",
     "  ",
@@ -94,36 +94,40 @@ fn files_are_accepted_and_rejected_like_by_collectors() {
     let count = std::env::var("AMPORA_YAML_FILES");
     let count = count.map_or(FILES, |count| count.parse().expect("a number of files"));
     let mut files: Vec<Vec<u8>> = SEEDS.iter().map(|seed| seed.as_bytes().to_vec()).collect();
-    files.extend((0..count).map(edited));
+    files.extend((0..count).map(mutated_seed));
     let verdicts = collector_verdicts(&files);
-    let mut seen = BTreeMap::new();
-    let mut wrong = Vec::new();
+    let mut verdict_counts = BTreeMap::new();
+    let mut differences = Vec::new();
     for (at, (file, verdict)) in files.iter().zip(&verdicts).enumerate() {
         let ours = yaml::read(file);
         let word = verdict.split(' ').next().unwrap_or_default();
-        *seen.entry(word).or_insert(0) += 1;
-        if (word == "refused") != ours.is_err() && !is_known(file, ours.as_ref().ok()) {
-            wrong.push(format!(
+        *verdict_counts.entry(word).or_insert(0) += 1;
+        if (word == "refused") != ours.is_err() && !is_tolerated(file, ours.as_ref().ok()) {
+            differences.push(format!(
                 "{at}: a collector says {verdict}, the check {ours:?}"
             ));
         }
     }
     assert_eq!(verdicts.len(), files.len());
     assert!(
-        seen["read"] > count / 10 && seen["refused"] > count / 10,
-        "{seen:?}"
+        verdict_counts["read"] > count / 10 && verdict_counts["refused"] > count / 10,
+        "{verdict_counts:?}"
     );
-    let examples = wrong.iter().take(SHOWN).cloned().collect::<Vec<_>>();
+    let examples = differences
+        .iter()
+        .take(PRINTED_MAX)
+        .cloned()
+        .collect::<Vec<_>>();
     assert!(
-        wrong.is_empty(),
+        differences.is_empty(),
         "{} of {count} differ:\n{}",
-        wrong.len(),
+        differences.len(),
         examples.join("\n")
     );
 }
 
 /// Returns whether a difference is accepted, because it needs something that does not occur in files for collectors.
-fn is_known(file: &[u8], ours: Option<&YamlSummary>) -> bool {
+fn is_tolerated(file: &[u8], ours: Option<&YamlSummary>) -> bool {
     let text = String::from_utf8_lossy(file);
     // explicit tags for types of YAML on values of another type: the parser checks fewer of them
     let has_tags = text.contains("!!binary") || text.contains("!!null") || text.contains("!!map");
@@ -138,14 +142,14 @@ fn is_known(file: &[u8], ours: Option<&YamlSummary>) -> bool {
 }
 
 /// Returns one of the seeds with one or two random changes.
-fn edited(number: u64) -> Vec<u8> {
+fn mutated_seed(number: u64) -> Vec<u8> {
     let mut random = StdRng::seed_from_u64(number);
     let mut text = SEEDS[random.random_range(0..SEEDS.len())]
         .as_bytes()
         .to_vec();
     for _ in 0..random.random_range(1..=2) {
         let at = random.random_range(0..=text.len());
-        let piece = PIECES[random.random_range(0..PIECES.len())].bytes();
+        let piece = FRAGMENTS[random.random_range(0..FRAGMENTS.len())].bytes();
         match random.random_range(0..7) {
             0 | 1 => drop(text.splice(at..at, piece)),
             2 => {
@@ -174,19 +178,19 @@ fn edited(number: u64) -> Vec<u8> {
 }
 
 fn collector_verdicts(files: &[Vec<u8>]) -> Vec<String> {
-    let program = built("yaml-reader").join("yaml-reader");
+    let program = build("yaml-reader").join("yaml-reader");
     let mut reader = Command::new(program)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
     let mut input = reader.stdin.take().unwrap();
-    let mut all = Vec::new();
+    let mut framed = Vec::new();
     for file in files {
-        all.extend(u32::try_from(file.len()).unwrap().to_be_bytes());
-        all.extend(file);
+        framed.extend(u32::try_from(file.len()).unwrap().to_be_bytes());
+        framed.extend(file);
     }
-    let writer = std::thread::spawn(move || input.write_all(&all).unwrap());
+    let writer = std::thread::spawn(move || input.write_all(&framed).unwrap());
     let output = reader.wait_with_output().unwrap();
     writer.join().unwrap();
     assert!(output.status.success());

@@ -26,7 +26,7 @@ use tokio_tungstenite::{
 };
 
 /// Time limit for all operations, generous enough for a busy machine.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the first message of an agent that reports its status.
 pub(crate) fn hello(number: u8) -> Vec<u8> {
@@ -43,7 +43,7 @@ pub(crate) fn hello(number: u8) -> Vec<u8> {
 pub(crate) fn http(authority: &str, set: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Client {
     let authority = Certificate::from_pem(authority.as_bytes()).unwrap();
     let builder = Client::builder().no_proxy().tls_certs_only([authority]);
-    set(builder.timeout(SOON)).build().unwrap()
+    set(builder.timeout(TIMEOUT)).build().unwrap()
 }
 
 /// Sends a poll with additional headers.
@@ -99,7 +99,9 @@ async fn secure_from(
     let tcp = socket.connect(endpoint).await?;
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
-    timeout(SOON, connecting).await.expect("an end")
+    timeout(TIMEOUT, connecting)
+        .await
+        .expect("the handshake ends in time")
 }
 
 /// Returns the certificate of a listener.
@@ -139,7 +141,7 @@ impl Socket {
         let frame = [vec![0], hello(number)].concat();
         self.0.send(Message::binary(frame)).await.unwrap();
         loop {
-            let message = timeout(SOON, self.0.next()).await.expect("an answer");
+            let message = timeout(TIMEOUT, self.0.next()).await.expect("an answer");
             if let Message::Binary(bytes) = message.expect("an open socket").unwrap() {
                 return wire::ServerToAgent::decode(&bytes[1..]).unwrap();
             }
@@ -153,8 +155,8 @@ pub(crate) async fn raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     tcp.write_all(bytes).await.unwrap();
     let mut response = Vec::new();
     // a connection reset counts as the end, too
-    let end = timeout(SOON, tcp.read_to_end(&mut response)).await;
-    drop(end.expect("an end"));
+    let end = timeout(TIMEOUT, tcp.read_to_end(&mut response)).await;
+    drop(end.expect("the server closes the connection"));
     String::from_utf8_lossy(&response).into_owned()
 }
 

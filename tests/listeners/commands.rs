@@ -6,15 +6,15 @@ use super::certificates::{Authority, Home};
 use crate::support::{Node, ampora};
 
 /// Returns the exit code and the output of a command.
-fn output(dir: &Path, words: &[&str]) -> (Option<i32>, String) {
-    let output = ampora(dir).args(words).output().unwrap();
+fn output(dir: &Path, args: &[&str]) -> (Option<i32>, String) {
+    let output = ampora(dir).args(args).output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(printed).unwrap())
 }
 
 /// Returns the output of a command as `Ok` if it succeeded, otherwise as `Err`.
-fn run(dir: &Path, words: &[&str]) -> Result<String, String> {
-    match output(dir, words) {
+fn run(dir: &Path, args: &[&str]) -> Result<String, String> {
+    match output(dir, args) {
         (Some(0), printed) => Ok(printed),
         (code, printed) => {
             assert_eq!(code, Some(1), "{printed}");
@@ -23,7 +23,7 @@ fn run(dir: &Path, words: &[&str]) -> Result<String, String> {
     }
 }
 
-fn elsewhere<'a>(node: &'a Node, more: &[&'a str]) -> Vec<&'a str> {
+fn remote_args<'a>(node: &'a Node, more: &[&'a str]) -> Vec<&'a str> {
     let to = ["agents", "list", "--url", &node.admin_url];
     [&to[..], &["--token", &node.token], more].concat()
 }
@@ -32,39 +32,43 @@ fn elsewhere<'a>(node: &'a Node, more: &[&'a str]) -> Vec<&'a str> {
 fn the_local_node_is_found_automatically_and_others_by_their_authority() {
     let home = Home::new();
     let node = home.start(&["admin"], &[]);
-    let here = ["agents", "list", "--data-dir", "data"];
-    assert!(run(home.dir(), &here).unwrap().starts_with("no agents\n"));
+    let local_args = ["agents", "list", "--data-dir", "data"];
+    assert!(
+        run(home.dir(), &local_args)
+            .unwrap()
+            .starts_with("no agents\n")
+    );
     let status = run(home.dir(), &["status", "--data-dir", "data"]).unwrap();
     assert!(status.contains("status   ok\n"), "{status}");
 
-    let away = tempfile::tempdir().unwrap();
-    let untrusted = run(away.path(), &elsewhere(&node, &[])).unwrap_err();
+    let other_dir = tempfile::tempdir().unwrap();
+    let untrusted = run(other_dir.path(), &remote_args(&node, &[])).unwrap_err();
     assert!(
         untrusted.contains("presents a certificate that is not trusted")
             && untrusted.contains("--ca-file"),
         "{untrusted}"
     );
     let file = home.path("ca.pem").display().to_string();
-    let trusted = elsewhere(&node, &["--ca-file", &file]);
+    let trusted = remote_args(&node, &["--ca-file", &file]);
     assert!(
-        run(away.path(), &trusted)
+        run(other_dir.path(), &trusted)
             .unwrap()
             .starts_with("no agents\n")
     );
-    let mut by_variable = ampora(away.path());
+    let mut by_variable = ampora(other_dir.path());
     by_variable
-        .args(elsewhere(&node, &[]))
+        .args(remote_args(&node, &[]))
         .env("AMPORA_CA_FILE", &file);
     assert!(by_variable.output().unwrap().status.success());
-    std::fs::write(away.path().join("other.pem"), Authority::new().pem).unwrap();
-    let wrong = elsewhere(&node, &["--ca-file", "other.pem"]);
+    std::fs::write(other_dir.path().join("other.pem"), Authority::new().pem).unwrap();
+    let wrong = remote_args(&node, &["--ca-file", "other.pem"]);
     assert!(
-        run(away.path(), &wrong)
+        run(other_dir.path(), &wrong)
             .unwrap_err()
             .contains("not trusted")
     );
-    let missing = elsewhere(&node, &["--ca-file", "none.pem"]);
-    let printed = run(away.path(), &missing).unwrap_err();
+    let missing = remote_args(&node, &["--ca-file", "none.pem"]);
+    let printed = run(other_dir.path(), &missing).unwrap_err();
     assert!(
         printed.contains("cannot read none.pem: No such file"),
         "{printed}"
@@ -72,7 +76,7 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
 
     // another process uses the port, or the file has changed since the certificate was loaded
     home.write("cert.pem", &Authority::new().sign(2040).certificate);
-    let changed = run(home.dir(), &here).unwrap_err();
+    let changed = run(home.dir(), &local_args).unwrap_err();
     assert!(
         changed.contains("does not present the certificate in"),
         "{changed}"
@@ -83,11 +87,11 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
 fn a_client_certificate_is_sent_if_the_server_requests_one() {
     let home = Home::new();
     let node = home.start(&["admin"], &["--set", "admin.tls.client_ca_file=ca.pem"]);
-    let here = ["agents", "list", "--data-dir", "data"];
-    assert!(run(home.dir(), &here).is_err());
+    let local_args = ["agents", "list", "--data-dir", "data"];
+    assert!(run(home.dir(), &local_args).is_err());
     let pair = home.authority.sign(2040);
     home.write("me.pem", &format!("{}{}", pair.certificate, pair.key));
-    let with = [&here[..], &["--client-cert", "me.pem"]].concat();
+    let with = [&local_args[..], &["--client-cert", "me.pem"]].concat();
     assert!(run(home.dir(), &with).unwrap().starts_with("no agents\n"));
     drop(node);
 }
@@ -97,9 +101,9 @@ fn simulated_agents_can_connect_by_wss() {
     let home = Home::new();
     let node = home.start(&["opamp"], &[]);
     let url = format!("wss://localhost:{}/v1/opamp", node.opamp_addr.port());
-    let words = ["simulate", "agents", "--count", "20", "--seconds", "3"];
-    let words = [&words[..], &["--opamp-url", &url, "--ca-file", "ca.pem"]].concat();
-    let summary = run(home.dir(), &words).unwrap();
+    let args = ["simulate", "agents", "--count", "20", "--seconds", "3"];
+    let args = [&args[..], &["--opamp-url", &url, "--ca-file", "ca.pem"]].concat();
+    let summary = run(home.dir(), &args).unwrap();
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap();
     assert_eq!(summary["sockets_connected"], 20, "{summary:#}");
     assert_eq!(summary["connects_failed"], 0, "{summary:#}");

@@ -6,10 +6,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::Home;
-use super::clients::{SOON, hello, http, poll, raw, secure, trusting};
+use super::clients::{TIMEOUT, hello, http, poll, raw, secure, trusting};
 use crate::support::{Node, eventually, start};
 
-const TRUST: [&str; 8] = [
+const TRUST_PROXIES: [&str; 8] = [
     "--set",
     "opamp.auth=open",
     "--set",
@@ -20,10 +20,10 @@ const TRUST: [&str; 8] = [
     "admin.trusted_proxies=127.0.0.1",
 ];
 
-const VERSION_1: &[u8] = b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\n";
+const PROXY_V1: &[u8] = b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\n";
 
 /// Returns a PROXY header of version 2 with the address `2001:db8::7`.
-fn version_2() -> Vec<u8> {
+fn proxy_v2() -> Vec<u8> {
     let mut header = b"\r\n\r\n\0\r\nQUIT\n\x21\x21\0\x24\x20\x01\x0d\xb8".to_vec();
     header.extend([0; 11]);
     header.push(7);
@@ -37,7 +37,7 @@ fn admin_addr(node: &Node) -> SocketAddr {
 }
 
 /// Returns a request that is rejected and that can be found in the log by its ID.
-fn call(id: &str, more: &str) -> Vec<u8> {
+fn request_with_id(id: &str, more: &str) -> Vec<u8> {
     format!(
         "DELETE /api/v1/groups/none HTTP/1.1\r\nhost: x\r\nconnection: close\r\nx-request-id: {id}\r\n{more}\r\n"
     )
@@ -46,7 +46,7 @@ fn call(id: &str, more: &str) -> Vec<u8> {
 
 /// Returns the client address of a request in the log.
 pub(crate) fn client_of(node: &Node, id: &str) -> String {
-    let line = eventually("the request in the log", SOON, || {
+    let line = eventually("the request in the log", TIMEOUT, || {
         let log = node.log();
         let line = log.lines().find(|line| line.contains(id));
         line.map(str::to_owned)
@@ -61,7 +61,7 @@ pub(crate) fn client_of(node: &Node, id: &str) -> String {
 
 /// Waits until the log contains a message about this client of the agent listener.
 pub(crate) fn until_client_logged(node: &Node, client: &str, words: &str) {
-    eventually(client, SOON, || {
+    eventually(client, TIMEOUT, || {
         let log = node.log();
         let mut lines = log.lines().filter(|line| line.contains(words));
         let named = format!("\"client.address\":\"{client}\"");
@@ -71,18 +71,18 @@ pub(crate) fn until_client_logged(node: &Node, client: &str, words: &str) {
 
 #[tokio::test]
 async fn the_log_contains_operators_behind_a_trusted_proxy() {
-    let node = start(&TRUST);
+    let node = start(&TRUST_PROXIES);
     let endpoint = admin_addr(&node);
     let forwarded = "x-forwarded-for: 203.0.113.1, 192.0.2.8\r\n";
     for (id, before, more, client) in [
         ("id-direct", Vec::new(), "", "127.0.0.1"),
         ("id-header", Vec::new(), forwarded, "192.0.2.8"),
-        ("id-one", VERSION_1.to_vec(), "", "192.0.2.7"),
-        ("id-two", version_2(), "", "2001:db8::7"),
+        ("id-one", PROXY_V1.to_vec(), "", "192.0.2.7"),
+        ("id-two", proxy_v2(), "", "2001:db8::7"),
         // the client of the trusted proxy is not trusted itself
-        ("id-both", VERSION_1.to_vec(), forwarded, "192.0.2.7"),
+        ("id-both", PROXY_V1.to_vec(), forwarded, "192.0.2.7"),
     ] {
-        let response = raw(endpoint, &[before, call(id, more)].concat()).await;
+        let response = raw(endpoint, &[before, request_with_id(id, more)].concat()).await;
         assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
         assert_eq!(client_of(&node, id), client, "{id}");
     }
@@ -94,14 +94,14 @@ async fn an_untrusted_client_cannot_set_another_address() {
     let endpoint = admin_addr(&node);
     let response = raw(
         endpoint,
-        &call("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
+        &request_with_id("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
     )
     .await;
     assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
     assert_eq!(client_of(&node, "id-header"), "127.0.0.1");
     for endpoint in [endpoint, node.opamp_addr] {
-        for header in [VERSION_1.to_vec(), version_2()] {
-            let response = raw(endpoint, &[header, call("id-none", "")].concat()).await;
+        for header in [PROXY_V1.to_vec(), proxy_v2()] {
+            let response = raw(endpoint, &[header, request_with_id("id-none", "")].concat()).await;
             assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
         }
     }
@@ -110,8 +110,8 @@ async fn an_untrusted_client_cannot_set_another_address() {
 #[tokio::test]
 async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
     let home = Home::new();
-    let node = start(&TRUST);
-    let secure = home.start(&["opamp"], &TRUST);
+    let node = start(&TRUST_PROXIES);
+    let secure = home.start(&["opamp"], &TRUST_PROXIES);
     for endpoint in [node.opamp_addr, admin_addr(&node), secure.opamp_addr] {
         for header in [
             &b"PROXY TCP4 192.0.2.700 10.0.0.1 1 2\r\n"[..],
@@ -132,7 +132,7 @@ async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
 async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let home = Home::new();
     let debug = ["--set", "log.level=ampora::opamp=debug"];
-    let node = home.start(&["opamp"], &[&TRUST[..], &debug].concat());
+    let node = home.start(&["opamp"], &[&TRUST_PROXIES[..], &debug].concat());
     let client = http(&home.authority.pem, |client| client);
     let url = format!("https://{}", node.opamp_addr);
     let malformed = vec![0xff; 3];
@@ -148,7 +148,7 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     // the PROXY header precedes the TLS handshake
     let settings = || trusting(&home.authority.pem, rustls::ALL_VERSIONS);
     let mut tcp = TcpStream::connect(node.opamp_addr).await.unwrap();
-    tcp.write_all(&version_2()).await.unwrap();
+    tcp.write_all(&proxy_v2()).await.unwrap();
     let name = rustls::pki_types::ServerName::try_from("localhost").unwrap();
     let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(settings()));
     let mut tls = connector.connect(name, tcp).await.unwrap();

@@ -41,11 +41,11 @@ fn admin_of(node: &Node) -> String {
 }
 
 fn from_client(home: &Home, name: &str, port: u16) -> Client {
-    let there = SocketAddr::from(([127, 0, 0, 1], port));
+    let proxy_address = SocketAddr::from(([127, 0, 0, 1], port));
     http(&home.authority.pem, |client| {
         client
             .local_address(IpAddr::from(CLIENT))
-            .resolve(name, there)
+            .resolve(name, proxy_address)
     })
 }
 

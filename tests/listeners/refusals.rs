@@ -3,7 +3,7 @@
 use super::certificates::{Authority, Home, tls_of};
 use crate::support::ampora;
 
-fn refused(home: &Home, more: &[&str]) -> String {
+fn startup_error(home: &Home, more: &[&str]) -> String {
     let mut command = ampora(home.dir());
     command.args(["serve", "--data-dir", "data"]);
     command.args(tls_of("opamp")).args(more);
@@ -43,13 +43,13 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
     ] {
         home.put(&good);
         home.write(name, content);
-        let printed = refused(&home, &[]);
+        let printed = startup_error(&home, &[]);
         assert!(printed.contains("cannot serve TLS: "), "{printed}");
         assert!(printed.contains(words), "{printed}");
         assert!(!printed.contains("panicked"), "{printed}");
     }
     home.put(&good);
-    let printed = refused(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
+    let printed = startup_error(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
     assert!(
         printed.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"),
         "{printed}"

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::certificates::{CertifiedPem, Home};
-use super::clients::{SOON, Socket, http, metric, presented_certificate, trusting};
+use super::clients::{Socket, TIMEOUT, http, metric, presented_certificate, trusting};
 use crate::support::{Node, eventually};
 
 fn der(pair: &CertifiedPem) -> Vec<u8> {
@@ -25,12 +25,12 @@ async fn until_presented(home: &Home, node: &Node, pair: &CertifiedPem) {
             tokio::task::yield_now().await;
         }
     };
-    let within = tokio::time::timeout(SOON, polling).await;
+    let within = tokio::time::timeout(TIMEOUT, polling).await;
     within.expect("the new certificate is used");
 }
 
 fn until_logged(node: &Node, words: &str) {
-    eventually(words, SOON, || node.log().contains(words).then_some(()));
+    eventually(words, TIMEOUT, || node.log().contains(words).then_some(()));
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
                 tokio::task::yield_now().await;
             }
         };
-        let counted = tokio::time::timeout(SOON, counted).await;
+        let counted = tokio::time::timeout(TIMEOUT, counted).await;
         assert!(counted.is_ok(), "{sample}");
     }
 }

@@ -7,7 +7,7 @@ use rustls::version::{TLS12, TLS13};
 use tokio_tungstenite::tungstenite::Error;
 
 use super::certificates::{Authority, Home};
-use super::clients::{SOON, Socket, hello, http, metric, poll, raw, secure, trusting};
+use super::clients::{Socket, TIMEOUT, hello, http, metric, poll, raw, secure, trusting};
 
 #[tokio::test]
 async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
@@ -94,8 +94,8 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
         let identity = Identity::from_pem(pem.as_bytes()).unwrap();
         http(authority, |client| client.identity(identity))
     };
-    let known = client_with(home.authority.sign(2040));
-    let response = poll(&known, &url, hello(1), &[]).await.unwrap();
+    let trusted = client_with(home.authority.sign(2040));
+    let response = poll(&trusted, &url, hello(1), &[]).await.unwrap();
     assert_eq!(response.status(), 200);
     let expired = client_with(home.authority.sign(2001));
     let stranger = client_with(Authority::new().sign(2040));
@@ -112,12 +112,12 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     // The client sees the alert before the server counts the failure.
     for name in [failures, refused] {
         let counted = async {
-            while metric(&known, &node.admin_url, name)
+            while metric(&trusted, &node.admin_url, name)
                 .await
                 .is_none_or(|count| count < 3.0)
             {}
         };
-        tokio::time::timeout(SOON, counted).await.expect(name);
+        tokio::time::timeout(TIMEOUT, counted).await.expect(name);
     }
 }
 
@@ -166,7 +166,7 @@ async fn a_full_listener_responds_within_tls() {
             tokio::task::yield_now().await;
         }
     };
-    let free = tokio::time::timeout(SOON, coming_back).await;
+    let free = tokio::time::timeout(TIMEOUT, coming_back).await;
     free.expect("a free connection slot");
 }
 

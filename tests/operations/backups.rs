@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::runbook::Runbook;
-use super::{WITHIN, local, wait_for};
+use super::{TIMEOUT, run_local, wait_for};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
@@ -18,19 +18,19 @@ fn backups(directory: &Path) -> BTreeSet<String> {
 
 #[test]
 fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
-    let mut all = Cluster::one_with(&[
+    let mut cluster = Cluster::one_with(&[
         "backup.directory=mount",
         "backup.interval_seconds=1",
         "backup.keep=2",
     ]);
-    let (home, mut page) = (all.home_of(1), Runbook::open("backup-overdue.md", &[]));
-    all.put(1, "saved");
-    wait_for(&all, 1, "/summary", |summary| {
+    let (home, mut page) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
+    cluster.put_group(1, "saved");
+    wait_for(&cluster, 1, "/summary", |summary| {
         summary["attention"][0]["code"] == "backup_overdue"
     });
-    assert!(all.metric(1, "ampora_backup_age_seconds") >= 2.0);
-    eventually("a failure", WITHIN, || {
-        all.node(1).log().find("cannot write to")
+    assert!(cluster.metric(1, "ampora_backup_age_seconds") >= 2.0);
+    eventually("a failure", TIMEOUT, || {
+        cluster.node(1).log().find("cannot write to")
     });
     page.run(
         &home,
@@ -43,23 +43,23 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     fs::create_dir(&mount).unwrap();
     fs::write(mount.join(&foreign), "of another cluster").unwrap();
     let mut seen = BTreeSet::new();
-    eventually("an old backup is deleted", WITHIN, || {
+    eventually("an old backup is deleted", TIMEOUT, || {
         let now = backups(&mount);
         seen.extend(now.clone());
         (seen.len() > 3 && now.len() == 3).then_some(())
     });
     page.run(&home, &["backup.save"]);
-    all.kill(1);
+    cluster.kill(1);
     let kept = backups(&mount);
     assert!(kept.contains(&foreign) && kept.len() >= 3, "{kept:?}");
     assert!(!kept.contains(seen.iter().nth(1).unwrap()), "{kept:?}");
-    let (code, printed) = local(
-        &all.home_of(2),
+    let (code, printed) = run_local(
+        &cluster.home_of(2),
         &format!("backup restore ../1/mount/{}", kept.last().unwrap()),
     );
     assert!(code == Some(0) && printed.contains("1 groups"), "{printed}");
     for slot in [1, 2] {
-        let format = fs::read_to_string(all.home_of(slot).join("data/format")).unwrap();
+        let format = fs::read_to_string(cluster.home_of(slot).join("data/format")).unwrap();
         assert!(format.contains("(needs ampora "), "{format}");
     }
 }
@@ -71,13 +71,13 @@ mod nightly {
     fn the_next_holder_of_the_lease_continues_the_schedule() {
         let shared = tempfile::tempdir().unwrap();
         let directory = format!("backup.directory={}", shared.path().display());
-        let mut all = Cluster::three_with(&[&directory, "backup.interval_seconds=15"]);
+        let mut cluster = Cluster::three_with(&[&directory, "backup.interval_seconds=15"]);
         let path = "/audit?action=backup.save";
-        wait_for(&all, 2, path, |audit| audit["items"][0].is_object());
-        assert!(all.metric(1, r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
-        all.stop(1);
+        wait_for(&cluster, 2, path, |audit| audit["items"][0].is_object());
+        assert!(cluster.metric(1, r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
+        cluster.stop(1);
         let before = backups(shared.path());
-        let next = eventually("the next backup", WITHIN, || {
+        let next = eventually("the next backup", TIMEOUT, || {
             backups(shared.path()).difference(&before).next().cloned()
         });
         let [earlier, later] = [before.last().unwrap(), &next].map(|name| {
@@ -92,7 +92,7 @@ mod nightly {
             later.created_ms - earlier.created_ms > 12_000,
             "{earlier:?} {later:?}"
         );
-        wait_for(&all, 3, "/capacity", |body| {
+        wait_for(&cluster, 3, "/capacity", |body| {
             crate::operations::capacity::item(body, "backup_age")["used"]
                 .as_u64()
                 .unwrap()

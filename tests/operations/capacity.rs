@@ -1,8 +1,8 @@
-//! Reaches the limits of `GET /capacity` on purpose. The runbook tests reach those of the disk and the backups.
+//! Drives each resource in `GET /capacity` to its limit. The runbook tests cover the disk and the backups.
 
 use serde_json::Value;
 
-use super::{WITHIN, agents, local, wait_for};
+use super::{TIMEOUT, agents, run_local, wait_for};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
@@ -11,26 +11,26 @@ pub(super) fn item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
     items.find(|item| item["name"] == name).unwrap()
 }
 
-/// Checks at node 1 that `cause` takes resources from below 80 % of their limits to `share`.
-fn reaches<T>(
-    all: &mut Cluster,
+/// Checks at node 1 that `cause` raises the usage of the named resources from below 80 % to at least `share`.
+fn assert_reaches<T>(
+    cluster: &mut Cluster,
     names: &[&str],
     share: f64,
     cause: impl FnOnce(&mut Cluster) -> T,
 ) -> T {
     let share_of = |body: &Value, name| item(body, name)["share"].as_f64();
-    wait_for(all, 1, "/capacity", |body| {
+    wait_for(cluster, 1, "/capacity", |body| {
         names
             .iter()
             .all(|name| share_of(body, name).is_some_and(|share| share < 0.8))
     });
-    let result = cause(all);
-    wait_for(all, 1, "/capacity", |body| {
+    let result = cause(cluster);
+    wait_for(cluster, 1, "/capacity", |body| {
         names.iter().all(|name| share_of(body, name) >= Some(share))
     });
     // An overloaded node can miss the time limit of one check.
-    eventually("the advice", WITHIN, || {
-        let (code, printed) = local(&all.home_of(1), "check capacity");
+    eventually("the advice", TIMEOUT, || {
+        let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
         assert_eq!(code, Some(1), "{printed}");
         names
             .iter()
@@ -42,9 +42,9 @@ fn reaches<T>(
 
 #[test]
 fn sessions_and_agents_reach_their_limits() {
-    let mut all = Cluster::one_with(&["opamp.max_connections=4", "agents.max=4"]);
-    reaches(&mut all, &["sessions", "agents"], 1.0, |all| {
-        agents(all.node(1), "--count 4")
+    let mut cluster = Cluster::one_with(&["opamp.max_connections=4", "agents.max=4"]);
+    assert_reaches(&mut cluster, &["sessions", "agents"], 1.0, |cluster| {
+        agents(cluster.node(1), "--count 4")
     });
 }
 
@@ -59,19 +59,19 @@ mod nightly {
     use crate::support::postgres::{Listen, Server, Version};
     use crate::support::{Running, ampora};
 
-    fn join(all: &mut Cluster, setting: &str) {
-        let join = format!("cluster.join={}", all.token(1, &json!({})));
-        all.start(2, &["--set", &join, "--set", setting]);
+    fn join(cluster: &mut Cluster, setting: &str) {
+        let join = format!("cluster.join={}", cluster.join_token(1, &json!({})));
+        cluster.start(2, &["--set", &join, "--set", setting]);
     }
 
     #[test]
     fn memory_files_and_the_log_of_another_node_reach_their_limits() {
-        let mut all = Cluster::one_with(&["cluster.log_max_entries=1000"]);
-        reaches(&mut all, &["memory"], 1.0, |all| {
-            join(all, "node.memory_limit_bytes=67108864")
+        let mut cluster = Cluster::one_with(&["cluster.log_max_entries=1000"]);
+        assert_reaches(&mut cluster, &["memory"], 1.0, |cluster| {
+            join(cluster, "node.memory_limit_bytes=67108864")
         });
-        let many = reaches(&mut all, &["files"], 0.9, |all| {
-            let pid = all.node(2).pid();
+        let crowd = assert_reaches(&mut cluster, &["files"], 0.9, |cluster| {
+            let pid = cluster.node(2).pid();
             let open = std::fs::read_dir(format!("/proc/{pid}/fd"))
                 .unwrap()
                 .count() as u64;
@@ -85,17 +85,17 @@ mod nightly {
                 },
             )
             .unwrap();
-            agents(all.node(2), "--count 205 --seed 2")
+            agents(cluster.node(2), "--count 205 --seed 2")
         });
-        wait_for(&all, 1, "/capacity", |body| {
+        wait_for(&cluster, 1, "/capacity", |body| {
             item(body, "files")["node_id"] == 2
         });
-        drop(many);
-        reaches(&mut all, &["log"], 1.0, |all| {
-            all.kill(2);
-            (0..1000).for_each(|_| all.put(1, "again"));
+        drop(crowd);
+        assert_reaches(&mut cluster, &["log"], 1.0, |cluster| {
+            cluster.kill(2);
+            (0..1000).for_each(|_| cluster.put_group(1, "again"));
         });
-        wait_for(&all, 1, "/capacity", |body| {
+        wait_for(&cluster, 1, "/capacity", |body| {
             body["incomplete"][0]["node_id"] == 2
         });
     }
@@ -107,40 +107,54 @@ mod nightly {
             Listen::Socket,
             &["max_connections=40"],
         );
-        let mut all = Cluster::one_with(&[&format!("postgres.url={}", postgres.database().url)]);
-        reaches(&mut all, &["postgres_connections"], 1.0, |all| {
-            join(all, "postgres.max_pool_size=20")
+        let mut cluster =
+            Cluster::one_with(&[&format!("postgres.url={}", postgres.database().url)]);
+        assert_reaches(&mut cluster, &["postgres_connections"], 1.0, |cluster| {
+            join(cluster, "postgres.max_pool_size=20")
         });
-        // The event has waited for ten minutes when the node comes back with a clock that is so far ahead.
-        reaches(&mut all, &["postgres_lag", "clock_skew"], 1.0, |all| {
-            postgres.kill();
-            let _agents = agents(all.node(2), "--count 1");
-            wait_for(all, 1, "/capacity", |body| {
-                item(body, "postgres_lag")["used"].as_u64() > Some(0)
-            });
-            all.stop(2);
-            let (_, library) =
-                output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
-            let node = ampora(&all.home_of(2))
-                .args(["serve", "--data-dir", "data"])
-                .args(all.args_of(2))
-                .env("LD_PRELOAD", library.trim())
-                .env("FAKETIME", "+10m")
-                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn();
-            Running(node.unwrap())
-        });
+        // The node restarts with its clock ten minutes ahead, so the event seems to have waited that long.
+        assert_reaches(
+            &mut cluster,
+            &["postgres_lag", "clock_skew"],
+            1.0,
+            |cluster| {
+                postgres.kill();
+                let _agents = agents(cluster.node(2), "--count 1");
+                wait_for(cluster, 1, "/capacity", |body| {
+                    item(body, "postgres_lag")["used"].as_u64() > Some(0)
+                });
+                cluster.stop(2);
+                let (_, library) = output(Command::new("faketime").args([
+                    "-m",
+                    "-f",
+                    "+0",
+                    "printenv",
+                    "LD_PRELOAD",
+                ]));
+                let node = ampora(&cluster.home_of(2))
+                    .args(["serve", "--data-dir", "data"])
+                    .args(cluster.args_of(2))
+                    .env("LD_PRELOAD", library.trim())
+                    .env("FAKETIME", "+10m")
+                    .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+                    .stdout(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn();
+                Running(node.unwrap())
+            },
+        );
     }
 
     #[test]
     fn reports_reach_their_limit_when_the_log_stalls() {
-        let mut all = Cluster::of_three();
-        let _agents = agents(all.node(1), "--count 30 --rate 6 --profile crash-looping");
-        wait_for(&all, 1, "/cluster", |view| view["agents"] == 30);
-        reaches(&mut all, &["report_lag"], 1.0, |all| {
-            [2, 3].map(|slot| all.kill(slot))
+        let mut cluster = Cluster::of_three();
+        let _agents = agents(
+            cluster.node(1),
+            "--count 30 --rate 6 --profile crash-looping",
+        );
+        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
+        assert_reaches(&mut cluster, &["report_lag"], 1.0, |cluster| {
+            [2, 3].map(|slot| cluster.kill(slot))
         });
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of a cluster that is kept for years: capacity, scheduled backups, recovery, and the runbooks.
+//! Tests of long-term operation: capacity, scheduled backups, recovery, and the runbooks.
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod backups;
@@ -17,7 +17,7 @@ use crate::support::cluster::Cluster;
 use crate::support::{Node, Running, ampora, eventually};
 
 /// Time limit for a condition.
-const WITHIN: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a command. Returns its exit code and all its output.
 fn output(command: &mut Command) -> (Option<i32>, String) {
@@ -29,7 +29,7 @@ fn output(command: &mut Command) -> (Option<i32>, String) {
 }
 
 /// Runs `ampora` with the data directory in `home`.
-fn local(home: &Path, line: &str) -> (Option<i32>, String) {
+fn run_local(home: &Path, line: &str) -> (Option<i32>, String) {
     output(
         ampora(home)
             .args(line.split(' '))
@@ -39,17 +39,19 @@ fn local(home: &Path, line: &str) -> (Option<i32>, String) {
 
 /// Waits until the output of `ampora status` does, or does not, contain a text.
 fn wait_for_status(home: &Path, text: &str, is_wanted: bool) {
-    eventually(text, WITHIN, || {
-        let (code, printed) = local(home, "status");
+    eventually(text, TIMEOUT, || {
+        let (code, printed) = run_local(home, "status");
         (code == Some(0) && printed.contains(text) == is_wanted).then_some(())
     });
 }
 
 /// Waits until the response to a `GET` meets a condition.
 #[track_caller]
-fn wait_for(all: &Cluster, slot: u64, path: &str, is_met: impl Fn(&Value) -> bool) {
+fn wait_for(cluster: &Cluster, slot: u64, path: &str, is_met: impl Fn(&Value) -> bool) {
     let what = format!("{path} in {}", std::panic::Location::caller());
-    all.until_within(WITHIN, slot, path, &what, |body| is_met(body).then_some(()));
+    cluster.until_within(TIMEOUT, slot, path, &what, |body| {
+        is_met(body).then_some(())
+    });
 }
 
 /// Connects simulated agents to a node.

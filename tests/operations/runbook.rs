@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations");
 
-/// The code blocks of a page that have not run yet. Dropping it fails the test if there are any.
+/// The code blocks of a page that have not run yet. Dropping a runbook with blocks left fails the test.
 pub(super) struct Runbook {
     blocks: VecDeque<String>,
     variables: Vec<(String, String)>,
 }
 
 impl Runbook {
-    /// Reads a page. `variables` are those that the operator sets.
+    /// Reads a page. `variables` are the shell variables that the page asks the operator to set.
     pub(super) fn open(name: &str, variables: &[(&str, &str)]) -> Self {
         let page = fs::read_to_string(Path::new(PAGES).join(name)).unwrap();
         assert!(

@@ -8,32 +8,32 @@ mod nightly {
     use crate::crash::disk::Disk;
     use crate::listeners::certificates::Home;
     use crate::operations::runbook::Runbook;
-    use crate::operations::{WITHIN, agents, local, wait_for, wait_for_status};
+    use crate::operations::{TIMEOUT, agents, run_local, wait_for, wait_for_status};
     use crate::support::cluster::{Cluster, roles};
     use crate::support::postgres::{Listen, Server, Version, sql_at};
     use crate::support::{eventually, start_in};
 
     /// Starts a node with the token in the output of `cluster join-token`.
-    fn join(all: &mut Cluster, slot: u64, printed: &str) {
+    fn join(cluster: &mut Cluster, slot: u64, printed: &str) {
         let mut words = printed.split([' ', '\'', '\n']);
         let token = words
             .find(|word| word.starts_with(ampora::config::JOIN_TOKEN_PREFIX))
             .unwrap();
-        all.start(slot, &["--set", &format!("cluster.join={token}")]);
+        cluster.start(slot, &["--set", &format!("cluster.join={token}")]);
     }
 
     #[test]
     fn a_node_is_lost() {
-        let mut all = Cluster::of_three();
+        let mut cluster = Cluster::of_three();
         let (home, mut page) = (
-            all.home_of(2),
+            cluster.home_of(2),
             Runbook::open("node-lost.md", &[("NODE", "1")]),
         );
-        all.kill(1);
-        wait_for(&all, 2, "/cluster", |view| !roles(view)[&1].1);
+        cluster.kill(1);
+        wait_for(&cluster, 2, "/cluster", |view| !roles(view)[&1].1);
         page.run(&home, &["quorum   yes"]);
-        join(&mut all, 4, &page.run(&home, &["voters    2, 3"]));
-        all.three_voters(2);
+        join(&mut cluster, 4, &page.run(&home, &["voters    2, 3"]));
+        cluster.wait_for_three_voters(2);
         assert_eq!(page.run(&home, &[]).matches("voter").count(), 3);
     }
 
@@ -41,25 +41,25 @@ mod nightly {
     fn replacing_every_node_keeps_changes_and_history() {
         let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
         let url = postgres.database().url;
-        let mut all = Cluster::three_with(&[&format!("postgres.url={url}")]);
+        let mut cluster = Cluster::three_with(&[&format!("postgres.url={url}")]);
         for (old, new) in [(1, 4), (2, 5), (3, 6)] {
             let _agents = agents(
-                all.node(old),
+                cluster.node(old),
                 &format!("--count 20 --profile crash-looping --seed {old}"),
             );
-            let token = all.token(old, &json!({}));
-            join(&mut all, new, &token);
-            wait_for(&all, old, "/cluster", |view| view["agents"] == 20 * old);
-            all.put(old, &format!("by-{old}"));
-            all.stop(old);
-            all.run(new, &["cluster", "remove", &old.to_string()]);
-            all.three_voters(new);
+            let token = cluster.join_token(old, &json!({}));
+            join(&mut cluster, new, &token);
+            wait_for(&cluster, old, "/cluster", |view| view["agents"] == 20 * old);
+            cluster.put_group(old, &format!("by-{old}"));
+            cluster.stop(old);
+            cluster.run(new, &["cluster", "remove", &old.to_string()]);
+            cluster.wait_for_three_voters(new);
         }
         assert_eq!(
-            all.run(6, &["groups", "list", "-o", "name"]),
+            cluster.run(6, &["groups", "list", "-o", "name"]),
             "by-1\nby-2\nby-3\n"
         );
-        all.run(6, &["audit", "verify"]);
+        cluster.run(6, &["audit", "verify"]);
         let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
         assert_eq!(sql_at(&url, last_events).trim(), "60");
         let gaps =
@@ -76,10 +76,10 @@ mod nightly {
         );
         std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
         let _node = start_in(home, &[]);
-        assert_eq!(local(home, "check capacity").0, Some(0));
+        assert_eq!(run_local(home, "check capacity").0, Some(0));
         disk.fill(8 << 20);
         fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
-        let change = || local(home, "groups put a --selector a=b");
+        let change = || run_local(home, "groups put a --selector a=b");
         assert!(change().1.contains("the disk is almost full"));
         page.run(home, &["storage degraded", "disk (node.data_dir)"]);
         page.run(home, &["set-aside-1"]);
@@ -93,23 +93,23 @@ mod nightly {
         let [old, new] =
             [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
         let url = new.database().url;
-        let mut all = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
+        let mut cluster = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
         let (home, mut page) = (
-            all.home_of(1),
+            cluster.home_of(1),
             Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]),
         );
-        all.put(1, "before");
+        cluster.put_group(1, "before");
         wait_for_status(&home, "history degraded", false);
         old.kill();
-        let _agents = agents(all.node(1), "--count 3");
-        wait_for(&all, 1, "/cluster", |view| view["agents"] == 3);
+        let _agents = agents(cluster.node(1), "--count 3");
+        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 3);
         wait_for_status(&home, "history degraded", true);
         page.run(&home, &["history degraded", "postgres_lag"]);
         page.run(&home, &[]);
-        all.stop(1);
-        all.start(1, &["--set", &format!("postgres.url={url}")]);
+        cluster.stop(1);
+        cluster.start(1, &["--set", &format!("postgres.url={url}")]);
         let sql = "SELECT count(DISTINCT instance_uid) FROM agent_status_history, audit_events WHERE target = 'before'";
-        eventually("the export", WITHIN, || {
+        eventually("the export", TIMEOUT, || {
             (sql_at(&url, sql).trim() == "3").then_some(())
         });
         wait_for_status(&home, "history degraded", false);
@@ -118,26 +118,26 @@ mod nightly {
 
     #[test]
     fn a_bad_configuration_is_out() {
-        let all = Cluster::of_one();
+        let cluster = Cluster::of_one();
         let variables = [
             ("GROUP", "edge"),
             ("CONFIGURATION", "edge"),
             ("GOOD_VERSION", "1"),
         ];
         let (home, mut page) = (
-            all.home_of(1),
+            cluster.home_of(1),
             Runbook::open("bad-configuration.md", &variables),
         );
-        let _agents = agents(all.node(1), "--count 30 --label conf=edge");
-        wait_for(&all, 1, "/cluster", |view| view["agents"] == 30);
+        let _agents = agents(cluster.node(1), "--count 30 --label conf=edge");
+        wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
         let file = |exporter| {
             format!(
                 "receivers: {{otlp: }}\nexporters: {{{exporter}: }}\n\
              service: {{pipelines: {{logs: {{receivers: [otlp], exporters: [{exporter}]}}}}}}\n"
             )
         };
-        let all_run = |hash: &str| {
-            wait_for(&all, 1, "/agents", |list| {
+        let wait_until_all_run = |hash: &str| {
+            wait_for(&cluster, 1, "/agents", |list| {
                 let mut agents = list["items"].as_array().unwrap().iter();
                 agents.all(|agent| {
                     agent["config"]["reported_hash"] == hash
@@ -145,13 +145,13 @@ mod nightly {
                 })
             })
         };
-        let good = all.assign(1, "edge", &file("otlp"));
-        all_run(&good);
-        all_run(&all.assign(1, "edge", &file("nop")));
+        let good = cluster.assign(1, "edge", &file("otlp"));
+        wait_until_all_run(&good);
+        wait_until_all_run(&cluster.assign(1, "edge", &file("nop")));
         page.run(&home, &["edge@2"]);
         page.run(&home, &[]);
-        all_run(&good);
-        wait_for(&all, 1, "/rollouts?state=open", |open| {
+        wait_until_all_run(&good);
+        wait_for(&cluster, 1, "/rollouts?state=open", |open| {
             open["items"][0].is_null()
                 || open["items"][0]["counts"]["confirmed"] == 30
                     && open["items"][0]["state"] == "running"
@@ -168,18 +168,18 @@ mod nightly {
         let file = us.home_of(1).join("token").display().to_string();
         let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];
         let mut page = Runbook::open("region-away.md", &variables);
-        let becomes = |state: &str| {
+        let wait_for_state = |state: &str| {
             wait_for(&us, 1, "/regions", |list| {
                 list["items"][0]["state"] == state
             })
         };
         eu.kill(1);
-        becomes("unreachable");
+        wait_for_state("unreachable");
         page.run(&us.home_of(1), &["unreachable"]);
         eu.start_again(1);
         page.run(&eu.home_of(1), &["invitation us removed"]);
         page.run(&us.home_of(1), &["region eu added"]);
-        becomes("reachable");
+        wait_for_state("reachable");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Time limit for successful operations.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A key and certificates for it.
 pub(crate) struct Key {
@@ -129,7 +129,7 @@ impl Client {
         let tcp = TcpStream::connect(address).await?;
         let name = ServerName::try_from("anything.example").expect("a name");
         let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
-        let stream = tokio::time::timeout(SOON, connecting).await??;
+        let stream = tokio::time::timeout(TIMEOUT, connecting).await??;
         Ok(Self { stream })
     }
 
@@ -153,17 +153,17 @@ impl Client {
             let number = self.stream.read_u64().await?;
             let _within = self.stream.read_u32().await?;
             assert_eq!(self.stream.read_u8().await?, 2, "an answer");
-            let mut body = vec![0; usize::try_from(length).expect("small")];
+            let mut body = vec![0; usize::try_from(length).expect("within the size limit")];
             self.stream.read_exact(&mut body).await?;
             Ok((number, body))
         };
-        tokio::time::timeout(SOON, reading).await?
+        tokio::time::timeout(TIMEOUT, reading).await?
     }
 
     /// Reads until the node closes the connection.
-    pub(crate) async fn end_of(tcp: &mut TcpStream) {
+    pub(crate) async fn wait_for_close(tcp: &mut TcpStream) {
         let mut rest = Vec::new();
-        let read = tokio::time::timeout(SOON, tcp.read_to_end(&mut rest)).await;
+        let read = tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut rest)).await;
         drop(read.expect("ended by the other side"));
     }
 
@@ -177,7 +177,7 @@ impl Client {
 
 /// Returns a frame in the format of nodes.
 pub(crate) fn frame(number: u64, kind: u8, body: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(body.len()).expect("small");
+    let length = u32::try_from(body.len()).expect("within the size limit");
     [&head(length, number, kind)[..], body].concat()
 }
 

@@ -86,7 +86,7 @@ async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
     let (node, member) = (Node::start().await, Key::new());
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
     assert_eq!(
-        node.refused().len(),
+        node.refusals().len(),
         8,
         "the metric contains every reason from the start"
     );
@@ -102,16 +102,16 @@ async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
 }
 
 async fn check_handshakes(node: &Node, member: &Key) {
-    let before = node.refused();
+    let before = node.refusals();
     let mut plain = TcpStream::connect(node.address).await.expect("listens");
     plain
         .write_all(b"GET / HTTP/1.1\r\n\r\n")
         .await
         .expect("sent");
-    Client::end_of(&mut plain).await;
-    node.has_refused(&before, &[("handshake", 1)]).await;
+    Client::wait_for_close(&mut plain).await;
+    node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
-    let before = node.refused();
+    let before = node.refusals();
     let old = Client::open(
         node.address,
         settings(Some(member), &TLS12, Some("ampora-peer/1")),
@@ -123,12 +123,12 @@ async fn check_handshakes(node: &Node, member: &Key) {
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(NoApplicationProtocol))
     );
-    node.has_refused(&before, &[("handshake", 2)]).await;
+    node.wait_for_refusals(&before, &[("handshake", 2)]).await;
 
-    let before = node.refused();
+    let before = node.refusals();
     let without = Client::open(node.address, settings(Some(member), &TLS13, None)).await;
     without.expect("the handshake succeeds").end().await;
-    node.has_refused(&before, &[("handshake", 1)]).await;
+    node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }
 
 async fn check_keys(node: &Node, member: &Key) {
@@ -137,7 +137,7 @@ async fn check_keys(node: &Node, member: &Key) {
         (None, CertificateRequired),
         (Some(Key::new()), AccessDenied),
     ] {
-        let before = node.refused();
+        let before = node.refusals();
         let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/1"));
         let mut client = Client::open(node.address, settings)
             .await
@@ -148,12 +148,12 @@ async fn check_keys(node: &Node, member: &Key) {
             alert(&close_reason),
             Some(&rustls::Error::AlertReceived(why))
         );
-        node.has_refused(&before, &[("key", 1)]).await;
+        node.wait_for_refusals(&before, &[("key", 1)]).await;
     }
     assert_serves(node, member).await;
 
     // a certificate is not secret, so the signature must match its key
-    let before = node.refused();
+    let before = node.refusals();
     let settings = stolen(member, &Key::new());
     let mut client = Client::open(node.address, settings)
         .await
@@ -163,7 +163,7 @@ async fn check_keys(node: &Node, member: &Key) {
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(DecryptError))
     );
-    node.has_refused(&before, &[("key", 1)]).await;
+    node.wait_for_refusals(&before, &[("key", 1)]).await;
 
     // a TLS session cannot be resumed, because the client would not prove its key again
     let settings = as_node(member);
@@ -173,7 +173,7 @@ async fn check_keys(node: &Node, member: &Key) {
     client.send(&frame(1, 1, &hello())).await;
     read_reply(&mut client, 1).await;
     node.trust.set_members(&[].into());
-    let before = node.refused();
+    let before = node.refusals();
     let mut again = Client::open(node.address, settings)
         .await
         .expect("the client side of the handshake succeeds");
@@ -185,7 +185,7 @@ async fn check_keys(node: &Node, member: &Key) {
     // the existing connection can no longer be used either
     client.send(&frame(2, 1, &hello())).await;
     client.end().await;
-    node.has_refused(&before, &[("key", 2)]).await;
+    node.wait_for_refusals(&before, &[("key", 2)]).await;
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
     assert_serves(node, member).await;
 }
@@ -200,16 +200,16 @@ async fn check_frames(node: &Node, member: &Key) {
         ("malformed", vec![0; 4096]),
     ];
     for (reason, bytes) in ends {
-        let before = node.refused();
+        let before = node.refusals();
         let mut client = Client::open(node.address, as_node(member))
             .await
             .expect("a member");
         client.send(&bytes).await;
         client.end().await;
-        node.has_refused(&before, &[(reason, 1)]).await;
+        node.wait_for_refusals(&before, &[(reason, 1)]).await;
     }
 
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(member))
         .await
         .expect("a member");
@@ -220,10 +220,10 @@ async fn check_frames(node: &Node, member: &Key) {
     ));
     client.send(&frame(5, 1, &hello())).await;
     client.end().await;
-    node.has_refused(&before, &[("replayed", 1)]).await;
+    node.wait_for_refusals(&before, &[("replayed", 1)]).await;
 
     // a complete frame with invalid content is answered, and the connection stays open
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(member))
         .await
         .expect("a member");
@@ -249,11 +249,11 @@ async fn check_frames(node: &Node, member: &Key) {
         read_reply(&mut client, 9).await,
         PeerAnswer::Hello(_)
     ));
-    node.has_refused(&before, &[("malformed", 3), ("oversize", 2)])
+    node.wait_for_refusals(&before, &[("malformed", 3), ("oversize", 2)])
         .await;
 
     // a client that disconnects within a frame is not counted
-    let before = node.refused();
+    let before = node.refusals();
     let whole = frame(1, 1, &hello());
     for end in [1, 16, 17, whole.len() - 1] {
         let mut client = Client::open(node.address, as_node(member))
@@ -262,14 +262,14 @@ async fn check_frames(node: &Node, member: &Key) {
         client.send(&whole[..end]).await;
     }
     assert_serves(node, member).await;
-    assert_eq!(node.refused(), before);
+    assert_eq!(node.refusals(), before);
 }
 
 /// The owner of a join token authenticates with a key that is derived from its secret. Other keys are rejected.
 async fn check_join_tokens(node: &Node) {
     let bearer = Key::from_join_secret([3; 32]);
     node.trust.set_join_tokens(&[bearer.hash()].into());
-    let before = node.refused();
+    let before = node.refusals();
     for other in [Key::from_join_secret([4; 32]), Key::new()] {
         let mut client = Client::open(node.address, as_node(&other))
             .await
@@ -281,9 +281,9 @@ async fn check_join_tokens(node: &Node) {
             Some(&rustls::Error::AlertReceived(AccessDenied))
         );
     }
-    node.has_refused(&before, &[("key", 2)]).await;
+    node.wait_for_refusals(&before, &[("key", 2)]).await;
 
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
         .expect("the token is accepted");
@@ -298,7 +298,7 @@ async fn check_join_tokens(node: &Node) {
             "{refused:?}"
         );
     }
-    node.has_refused(&before, &[("stranger", 2)]).await;
+    node.wait_for_refusals(&before, &[("stranger", 2)]).await;
     // only four calls are allowed
     for number in 3..=5 {
         client.send(&frame(number, 1, &hello())).await;
@@ -311,13 +311,13 @@ async fn check_join_tokens(node: &Node) {
     }
     client.end().await;
 
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
         .expect("the token is accepted");
     client.send(&head(STRANGER_BYTES_MAX + 1, 1, 1)).await;
     client.end().await;
-    node.has_refused(&before, &[("oversize", 1)]).await;
+    node.wait_for_refusals(&before, &[("oversize", 1)]).await;
     node.trust.set_join_tokens(&[].into());
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
@@ -338,7 +338,7 @@ async fn check_key_proofs(node: &Node, member: &Key) {
         .expect("the token is accepted");
     let channel = client.channel();
     let (public, signature) = own.prove(&channel);
-    let before = node.refused();
+    let before = node.refusals();
     let bad = [
         // the key of another node, the signature of another session, and no proof
         (other.prove(&channel).0, signature.clone()),
@@ -355,7 +355,7 @@ async fn check_key_proofs(node: &Node, member: &Key) {
             "{refused:?}"
         );
     }
-    node.has_refused(&before, &[("key", 3)]).await;
+    node.wait_for_refusals(&before, &[("key", 3)]).await;
     client
         .send(&frame(
             4,
@@ -401,7 +401,7 @@ async fn check_removed_node(node: &Node) {
         node: NodeId(5),
     };
     node.trust.set_removed(&[(gone.hash(), notice)].into());
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&gone))
         .await
         .expect("the connection is accepted");
@@ -414,7 +414,7 @@ async fn check_removed_node(node: &Node) {
             "{received:?}"
         );
     }
-    assert_eq!(node.refused(), before);
+    assert_eq!(node.refusals(), before);
     node.trust.set_removed(&[].into());
 }
 
@@ -432,19 +432,19 @@ async fn check_connection_limits(node: &Node, member: &Key) {
             held.push(client);
         }
     }
-    let before = node.refused();
+    let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&key))
         .await
         .expect("the client side of the handshake succeeds");
     client.send(&frame(1, 1, &hello())).await;
     client.end().await;
-    node.has_refused(&before, &[("overloaded", 1)]).await;
+    node.wait_for_refusals(&before, &[("overloaded", 1)]).await;
     assert_serves(node, member).await;
     drop(held);
     node.trust.set_join_tokens(&[].into());
 
     // silent connections only affect their own address, and only for a limited time
-    let before = node.refused()["overloaded"];
+    let before = node.refusals()["overloaded"];
     let mut silent = Vec::new();
     for _ in 0..2 * UNKNOWN_OF_ADDRESS_MAX {
         silent.push(TcpStream::connect(node.address).await.expect("listens"));
@@ -464,12 +464,12 @@ async fn check_connection_limits(node: &Node, member: &Key) {
             }
         }
     };
-    let served = tokio::time::timeout(client::SOON, again).await;
+    let served = tokio::time::timeout(client::TIMEOUT, again).await;
     served.expect("a member can connect again");
 
     // a connection that stays silent is closed
-    let before = node.refused();
+    let before = node.refusals();
     let mut silent = TcpStream::connect(node.address).await.expect("listens");
-    Client::end_of(&mut silent).await;
-    node.has_refused(&before, &[("handshake", 1)]).await;
+    Client::wait_for_close(&mut silent).await;
+    node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 
-use super::client::SOON;
+use super::client::TIMEOUT;
 
 const REFUSED: &str = "ampora_peer_refused_total";
 
@@ -80,7 +80,7 @@ impl Node {
     /// Starts the listener. There can be only one in a process, because the counters belong to the process.
     pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let metrics = Metrics::install().expect("the first");
+        let metrics = Metrics::install().expect("no recorder is installed yet");
         let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
         let key = NodeKey::load_or_generate(dir.path()).expect("a key");
         let any = "127.0.0.1:0".parse().expect("an address");
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Returns the numbers of rejections by reason.
-    pub(crate) fn refused(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
         let text = self.metrics.render();
         let lines = text.lines().filter_map(|line| line.strip_prefix(REFUSED));
         lines
@@ -108,7 +108,11 @@ impl Node {
     }
 
     /// Waits until exactly these rejections were added since `before`.
-    pub(crate) async fn has_refused(&self, before: &BTreeMap<String, u64>, more: &[(&str, u64)]) {
+    pub(crate) async fn wait_for_refusals(
+        &self,
+        before: &BTreeMap<String, u64>,
+        more: &[(&str, u64)],
+    ) {
         let mut expected = before.clone();
         for (reason, count) in more {
             *expected.get_mut(*reason).expect("a reason") += count;
@@ -119,11 +123,11 @@ impl Node {
     /// Waits until the numbers of rejections meet a condition.
     pub(crate) async fn wait_until(&self, condition: impl Fn(&BTreeMap<String, u64>) -> bool) {
         let reached = async {
-            while !condition(&self.refused()) {
+            while !condition(&self.refusals()) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let reached = tokio::time::timeout(SOON, reached).await;
-        assert!(reached.is_ok(), "refused so far: {:?}", self.refused());
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
+        assert!(reached.is_ok(), "refused so far: {:?}", self.refusals());
     }
 }

@@ -1,4 +1,4 @@
-//! Calls every route with the key of an invited cluster, without the checks of that cluster's own API.
+//! Calls every route with the key of an invited cluster, bypassing the checks of that cluster's own API.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const READABLE: [&str; 13] = [
     "/summary",
 ];
 
-/// A cluster that sends whatever it likes, even with an admin token of the host.
+/// A malicious cluster that sends arbitrary requests, and adds the host's admin token to them.
 struct Intruder<'a> {
     host: &'a Cluster,
     runtime: &'a Runtime,
@@ -35,7 +35,7 @@ struct Intruder<'a> {
 }
 
 impl<'a> Intruder<'a> {
-    /// Accepts an invitation. Returns the holder of its token and the node that it has registered.
+    /// Accepts an invitation. Returns two callers: one with the token's key, and one with the registered node key.
     fn invited(host: &'a Cluster, runtime: &'a Runtime, name: &'static str) -> [Self; 2] {
         let token = DecodedJoinToken::decode_invitation(&invite(
             host,
@@ -86,10 +86,10 @@ impl<'a> Intruder<'a> {
         } else {
             body.to_string()
         };
-        match self
-            .runtime
-            .block_on(self.link.call(request.body(body.into()).unwrap(), SOON, 0))
-        {
+        match self.runtime.block_on(
+            self.link
+                .call(request.body(body.into()).unwrap(), TIMEOUT, 0),
+        ) {
             Ok(_) | Err(CallError::TooLarge(_)) => "ok".to_owned(),
             Err(CallError::Refused { code, .. }) => code,
             Err(CallError::KeyRefused) => "unauthenticated".to_owned(),

@@ -1,4 +1,4 @@
-//! A region of a later version, which also sends answers that no version should.
+//! A fake region that claims a later version and sends invalid or oversized answers.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -35,10 +35,10 @@ impl RegionHandler for Hostile {
     fn serve(&self, stream: RegionStream, _: KeyHash, _: SocketAddr) -> BoxFuture<'static, ()> {
         let contact = self.contact.clone();
         let limits = HttpLimits {
-            head_timeout: SOON,
+            head_timeout: TIMEOUT,
             head_bytes: 8192,
-            idle_timeout: SOON,
-            write_timeout: SOON,
+            idle_timeout: TIMEOUT,
+            write_timeout: TIMEOUT,
             listener: "test",
         };
         let handler = move |request| answer(request, contact.clone());
@@ -143,7 +143,7 @@ fn bad_answers_are_left_out(us: &Cluster) {
         ("endless", "no complete answer within 2 s"),
         ("garbage", "not valid"),
     ] {
-        us.put(1, text);
+        us.put_group(1, text);
         us.until(
             1,
             &format!("/groups?region=*&text={text}"),

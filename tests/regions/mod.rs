@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
 /// Creates an invitation and returns its token.
@@ -24,31 +24,31 @@ fn add(cluster: &Cluster, name: &str, token: &str) -> (u16, Value) {
     post(cluster, "/regions", &json!({"name": name, "token": token}))
 }
 
-/// Lets `invited` add `host` under `name`.
+/// Creates an invitation on `host`, and uses it to add `host` to `invited` as the region `name`.
 pub(crate) fn connect(host: &Cluster, name: &str, invited: &Cluster, invitation: &Value) {
     let (status, added) = add(invited, name, &invite(host, invitation));
     assert_eq!(status, 201, "{added}");
 }
 
-/// Makes a change. A busy machine can make a region unreachable for a moment.
+/// Sends a `POST`, and repeats it while the region is unreachable, which can happen briefly on a busy machine.
 fn post(cluster: &Cluster, path: &str, body: &Value) -> (u16, Value) {
-    eventually(path, SOON, || {
+    eventually(path, TIMEOUT, || {
         Some(cluster.change(1, Method::POST, path, body)).filter(|(status, _)| *status != 502)
     })
 }
 
-/// Reads until every region has answered in time.
+/// Repeats a `GET` until every region has answered in time.
 fn get(cluster: &Cluster, path: &str) -> (u16, Value) {
-    eventually(path, SOON, || {
+    eventually(path, TIMEOUT, || {
         let (status, body) = cluster.try_request(1, Method::GET, path, None);
         (status != 502 && body["incomplete"][0].is_null()).then_some((status, body))
     })
 }
 
-/// Runs a command with `--region` until its output contains a text.
-fn prints(cluster: &Cluster, command: &str, expected: &str) {
+/// Repeats a command until no region is unreachable, then checks that its output contains `expected`.
+fn assert_prints(cluster: &Cluster, command: &str, expected: &str) {
     let args: Vec<_> = command.split(' ').collect();
-    let (_, stdout, stderr) = eventually(command, SOON, || {
+    let (_, stdout, stderr) = eventually(command, TIMEOUT, || {
         Some(cluster.command(1, &args))
             .filter(|(_, stdout, stderr)| !format!("{stdout}{stderr}").contains("unreachable"))
     });

@@ -36,7 +36,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         eu.assign(1, group, "a: 1");
     }
     for agent in &mut connected[..2] {
-        agent.offered(1);
+        agent.wait_for_offers(1);
         agent.apply();
     }
     let local = column(&eu.get(1, "/rollouts?group=dev"), "/id").remove(0);
@@ -53,7 +53,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     let staged = request(&json!({"stages": [{"percent": 100}]}));
     let [first, repeated] = [(); 2].map(|()| {
         let send = || us.keyed(1, Method::POST, "/rollouts", Some(&staged), "once");
-        eventually("an outcome", SOON, || {
+        eventually("an outcome", TIMEOUT, || {
             Some(send()).filter(|(status, _)| (200..500).contains(status))
         })
         .1
@@ -95,7 +95,7 @@ fn only_the_host_ends_its_own_pause(eu: &Cluster, us: &Cluster, id: &str) {
             &json!({}),
         )
     };
-    prints(us, &format!("rollouts pause {id} --region eu"), "paused");
+    assert_prints(us, &format!("rollouts pause {id} --region eu"), "paused");
     assert_eq!(steer(us, "resume").0, 200);
     assert_eq!(steer(us, "pause").0, 200);
     assert_eq!(steer(eu, "pause").1["state"], "paused");
@@ -147,7 +147,7 @@ fn refusals_store_nothing(eu: &Cluster, us: &Cluster, local: &str) {
         "region_read_only",
         "eu",
     );
-    prints(
+    assert_prints(
         us,
         "rollouts start dev --config edge --region eu --dry-run",
         "us.edge@1",

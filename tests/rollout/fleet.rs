@@ -14,7 +14,7 @@ pub(crate) const GOOD: &str = "good: 1\n";
 pub(crate) const BAD: &str = "bad: simulate-bad\n";
 
 /// Time limit for a rollout in a debug build on a busy machine.
-pub(crate) const WITHIN: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -38,7 +38,7 @@ impl Fleet {
             client: Client::new(),
             home,
         };
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         while fleet.agents().await < agents {
             assert!(Instant::now() < deadline, "not all agents are connected");
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -68,7 +68,7 @@ impl Fleet {
         node.kill();
         let args = [args, &["--set", &listen]].concat();
         self.node = Some(start_in(self.home.path(), &args));
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         while self.metric("ampora_agents{state=\"connected\"}").await < 400.0 {
             assert!(Instant::now() < deadline, "the agents do not return");
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -157,7 +157,7 @@ impl Fleet {
 
     /// Waits until the group is in the expected state.
     pub(crate) async fn until(&self, what: &str, mut condition: impl FnMut(&Value) -> bool) {
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let group = self.group().await;
             if condition(&group) {
@@ -202,7 +202,7 @@ impl Fleet {
 
     /// Waits until a metric has a value. Gauges may be cached.
     pub(crate) async fn until_metric(&self, name: &str, value: f64) {
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         while self.metric(name).await != value {
             assert!(Instant::now() < deadline, "{name} is not {value}");
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::fleet::{BAD, GOOD, WITHIN, plan};
+use super::fleet::{BAD, GOOD, TIMEOUT, plan};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
@@ -65,8 +65,8 @@ impl Rings {
     ) -> Value {
         let mut last = Value::Null;
         self.cluster
-            .until_within(WITHIN, slot, path, what, |shown| {
-                condition(shown).then(|| last = shown.clone())
+            .until_within(TIMEOUT, slot, path, what, |response| {
+                condition(response).then(|| last = response.clone())
             });
         last
     }
@@ -149,7 +149,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
         r#"ampora_rollout_state_transitions_total{from="soaking",to="rolling_back"}"#,
         r#"ampora_rollouts{state="rolled_back"}"#,
     ] {
-        eventually(name, WITHIN, || {
+        eventually(name, TIMEOUT, || {
             (rings.cluster.metric(1, name) == 1.0).then_some(())
         });
     }
@@ -197,8 +197,8 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     reached.sort_unstable();
     assert_eq!(reached, preview.lines().take(25).collect::<Vec<_>>());
     assert_eq!(rings.offers().iter().sum::<u64>(), 25);
-    let shown = run(&["show", &id]);
-    assert!(shown.contains("waiting  ########## 25 of 25"), "{shown}");
+    let output = run(&["show", &id]);
+    assert!(output.contains("waiting  ########## 25 of 25"), "{output}");
     run(&["advance", &id]);
     rings.until_all_run(2);
 
@@ -224,18 +224,18 @@ mod nightly {
             Profile::Breaking,
         );
         let path = rings.start(0);
-        eventually("the first offer", WITHIN, || {
+        eventually("the first offer", TIMEOUT, || {
             (rings.agents[0].summary().bad_offers > 0).then_some(())
         });
         for slot in 1..=3 {
             rings.until(slot, &path, "every node has the rollout", |_| true);
         }
         let leader = rings.cluster.leader(1);
-        let place = rings.cluster.kill_in_place(leader);
-        let cut_off = rings.cluster.other(leader);
+        let addresses = rings.cluster.kill_in_place(leader);
+        let cut_off = rings.cluster.other_node(leader);
         rings.cluster.net().isolate(cut_off);
         assert_eq!(rings.cluster.get(cut_off, &path)["gate"], Value::Null);
-        rings.cluster.start_in_place(&place);
+        rings.cluster.start_in_place(&addresses);
         rings.until(leader, &path, "the majority stops the rollout", |rollout| {
             rollout["gate"].is_string()
         });

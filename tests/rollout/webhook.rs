@@ -6,7 +6,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::fleet::{BAD, Fleet, WITHIN};
+use super::fleet::{BAD, Fleet, TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quarantine_is_posted_again_after_a_failure() {
@@ -29,7 +29,7 @@ async fn a_quarantine_is_posted_again_after_a_failure() {
         .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     let mut next = async || {
-        tokio::time::timeout(WITHIN, requests.recv())
+        tokio::time::timeout(TIMEOUT, requests.recv())
             .await
             .unwrap()
             .unwrap()

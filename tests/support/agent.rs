@@ -20,7 +20,7 @@ use tokio::runtime::Runtime;
 use tokio_tungstenite::tungstenite::{self, Error, Message, WebSocket};
 use uuid::Uuid;
 
-use crate::support::cluster::SOON;
+use crate::support::cluster::TIMEOUT;
 use crate::support::eventually;
 
 /// The capabilities of the agent: it reports its status, health, effective configuration and the status of the remote
@@ -33,7 +33,7 @@ const SHORT_READ_TIMEOUT: Duration = Duration::from_millis(20);
 /// The connection to a node.
 enum Link {
     None,
-    /// Polls over HTTP. Each one may use another connection.
+    /// Plain HTTP. Each poll may use another connection.
     Polls(Box<Polls>),
     Socket(Box<WebSocket<TcpStream>>),
 }
@@ -69,7 +69,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Creates an unknown agent without a connection.
+    /// Creates an agent with a new instance UID and no connection.
     pub(crate) fn new(label: &str) -> Self {
         Self {
             uid: identity::uuid_v7(1_800_000_000_000, ampora::entropy::bytes()),
@@ -107,7 +107,7 @@ impl Agent {
             url: format!("http://{address}/v1/opamp"),
             client: reqwest::Client::builder()
                 .no_proxy()
-                .timeout(SOON)
+                .timeout(TIMEOUT)
                 .build()
                 .expect("a client"),
             runtime: { runtime }.enable_all().build().expect("a runtime"),
@@ -116,9 +116,9 @@ impl Agent {
 
     /// Opens a WebSocket connection to this address and closes the previous connection.
     pub(crate) fn connect(&mut self, address: SocketAddr) {
-        let opened = eventually("a socket", SOON, || {
+        let opened = eventually("a socket", TIMEOUT, || {
             let stream = TcpStream::connect(address).ok()?;
-            stream.set_read_timeout(Some(SOON)).ok()?;
+            stream.set_read_timeout(Some(TIMEOUT)).ok()?;
             stream.set_nodelay(true).ok()?;
             let url = format!("ws://{address}/v1/opamp");
             tungstenite::client::client(url, stream).ok()
@@ -141,11 +141,11 @@ impl Agent {
     /// Reports the full state.
     pub(crate) fn hello(&mut self) {
         let message = self.message();
-        let full = self.full(message);
+        let full = self.with_full_state(message);
         self.request(&full);
     }
 
-    fn full(&self, message: AgentToServer) -> AgentToServer {
+    fn with_full_state(&self, message: AgentToServer) -> AgentToServer {
         let status = if self.running.is_empty() {
             RemoteConfigStatuses::Unset
         } else {
@@ -210,8 +210,8 @@ impl Agent {
     }
 
     /// Waits until the agent has received exactly this number of offers.
-    pub(crate) fn offered(&mut self, times: usize) {
-        eventually("an offer", SOON, || {
+    pub(crate) fn wait_for_offers(&mut self, times: usize) {
+        eventually("an offer", TIMEOUT, || {
             if matches!(self.link, Link::Polls(_)) {
                 self.send_heartbeat();
             } else {
@@ -228,7 +228,7 @@ impl Agent {
 
     /// Waits until the last offer has this hash.
     pub(crate) fn wait_for_offer_of(&mut self, hash: &str) {
-        eventually("the offer", SOON, || {
+        eventually("the offer", TIMEOUT, || {
             self.listen();
             let last = self.offers.last()?;
             (hex::encode(&last.config_hash) == hash).then_some(())
@@ -247,7 +247,9 @@ impl Agent {
             }
             Link::Socket(socket) => {
                 let framed = [vec![0], message.encode_to_vec()].concat();
-                socket.send(Message::binary(framed)).expect("it is sent");
+                socket
+                    .send(Message::binary(framed))
+                    .expect("an open socket");
                 vec![read(socket).expect("an answer")]
             }
         };
@@ -261,16 +263,16 @@ impl Agent {
         let Link::Socket(socket) = &mut self.link else {
             return;
         };
-        let wait = |socket: &WebSocket<TcpStream>, time| {
+        let set_timeout = |socket: &WebSocket<TcpStream>, time| {
             let set = socket.get_ref().set_read_timeout(Some(time));
             set.expect("a timeout");
         };
-        wait(socket, SHORT_READ_TIMEOUT);
+        set_timeout(socket, SHORT_READ_TIMEOUT);
         let mut arrived = Vec::new();
         while let Some(message) = read(socket) {
             arrived.push(message);
         }
-        wait(socket, SOON);
+        set_timeout(socket, TIMEOUT);
         for message in arrived {
             self.handle_message(message);
         }
@@ -312,7 +314,7 @@ impl Polls {
     /// Polls until there is a response. Like real agents, it repeats a rejected message unchanged.
     fn request(&self, body: &[u8]) -> (ServerToAgent, usize) {
         let mut tries = 0;
-        let response = eventually("an answer to a poll", SOON, || {
+        let response = eventually("an answer to a poll", TIMEOUT, || {
             tries += 1;
             let request = self.client.post(&self.url);
             let request = request.header("content-type", "application/x-protobuf");

@@ -12,12 +12,12 @@ fn port_of(address: &str) -> &str {
     address.rsplit(':').next().expect("a port")
 }
 
-/// Returns the addresses in the shipped configurations with the addresses that replace them.
-fn replacements(all: &Cluster) -> Vec<(String, String)> {
+/// Pairs each address in the shipped configurations with the real address that replaces it.
+fn replacements(cluster: &Cluster) -> Vec<(String, String)> {
     let mut replacements = Vec::new();
     for slot in [1, 2, 3] {
-        let admin = all.node(slot).admin_url.trim_start_matches("http://");
-        let opamp = all.node(slot).opamp_addr.to_string();
+        let admin = cluster.node(slot).admin_url.trim_start_matches("http://");
+        let opamp = cluster.node(slot).opamp_addr.to_string();
         replacements.push((format!("10.0.0.{slot}:4320"), opamp));
         replacements.push((format!("10.0.0.{slot}:4321"), admin.to_owned()));
     }
@@ -31,15 +31,15 @@ fn borrowed(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Starts nginx in front of three nodes. Returns it with the address for agents.
-pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
+/// Starts nginx in front of three nodes. Returns the proxy and its address for agents.
+pub(crate) fn nginx(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     proxy::install();
     let port = free_port();
     let pid = dir.join("nginx.pid").display().to_string();
     let listen = format!("listen 127.0.0.1:{port}");
     let certificate = "ssl_certificate     /etc/ampora/proxy/cert.pem;";
     let key = "ssl_certificate_key /etc/ampora/proxy/key.pem;";
-    let mut replacements = replacements(all);
+    let mut replacements = replacements(cluster);
     for (shipped, replacement) in [
         ("/run/nginx.pid", pid.as_str()),
         ("/var/log/nginx/error.log", "stderr"),
@@ -62,8 +62,8 @@ pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     (running, SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
-/// Starts `HAProxy` in front of three nodes. Returns it with the address for agents.
-pub(crate) fn haproxy(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
+/// Starts `HAProxy` in front of three nodes. Returns the proxy and its address for agents.
+pub(crate) fn haproxy(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     proxy::install();
     let (agents, operators) = (free_port(), free_port());
     let tls = " ssl crt /etc/ampora/proxy/both.pem alpn h2,http/1.1 ssl-min-ver TLSv1.2";
@@ -78,12 +78,12 @@ pub(crate) fn haproxy(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     ];
     for slot in [1, 2, 3] {
         let shipped = format!("10.0.0.{slot}:4320 check port 4321");
-        let opamp = all.node(slot).opamp_addr;
-        let admin = port_of(&all.node(slot).admin_url);
+        let opamp = cluster.node(slot).opamp_addr;
+        let admin = port_of(&cluster.node(slot).admin_url);
         replacements.push((shipped, format!("{opamp} check port {admin}")));
     }
     let is_admin = |(shipped, _): &(String, String)| shipped.ends_with(":4321");
-    replacements.extend(self::replacements(all).into_iter().filter(is_admin));
+    replacements.extend(self::replacements(cluster).into_iter().filter(is_admin));
     let name = "haproxy-cluster.cfg";
     proxy::write(dir, name, &borrowed(&replacements));
     let file = dir.join(name).display().to_string();

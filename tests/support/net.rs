@@ -134,7 +134,7 @@ async fn relay(
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
-        let (near, dialer) = listener.accept().await?;
+        let (inbound, dialer) = listener.accept().await?;
         let (routes, cuts) = (routes.clone(), cuts.clone());
         Handle::current().spawn(async move {
             let all_routes = routes.clone();
@@ -142,15 +142,15 @@ async fn relay(
             let found = tokio::task::spawn_blocking(move || find_owner(ends, &all_routes));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
-            let Ok(far) = TcpStream::connect(routes[&node].real).await else {
+            let Ok(outbound) = TcpStream::connect(routes[&node].real).await else {
                 return;
             };
-            let (near_read, near_write) = near.into_split();
-            let (far_read, far_write) = far.into_split();
+            let (in_read, in_write) = inbound.into_split();
+            let (out_read, out_write) = outbound.into_split();
             let connection = (from, node);
-            let back = forward((node, from), connection, cuts.clone(), far_read, near_write);
+            let back = forward((node, from), connection, cuts.clone(), out_read, in_write);
             Handle::current().spawn(back);
-            forward(connection, connection, cuts, near_read, far_write).await;
+            forward(connection, connection, cuts, in_read, out_write).await;
         });
     }
 }
@@ -163,9 +163,9 @@ async fn forward(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
 ) {
-    let mut piece = vec![0; BUFFER_BYTES];
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        let read = from.read(&mut piece).await.unwrap_or(0);
+        let read = from.read(&mut buffer).await.unwrap_or(0);
         if cuts
             .wait_for(|cuts| !cuts.blocks(direction, connection))
             .await
@@ -173,7 +173,7 @@ async fn forward(
         {
             return;
         }
-        if read == 0 || to.write_all(&piece[..read]).await.is_err() {
+        if read == 0 || to.write_all(&buffer[..read]).await.is_err() {
             drop(to.shutdown().await);
             return;
         }

@@ -40,8 +40,8 @@ impl Drop for Running {
 pub(crate) struct Node {
     child: Child,
     home: PathBuf,
-    /// The directory of a node that was started without one.
-    _own: Option<TempDir>,
+    /// The temporary home directory, unless the test has provided its own.
+    _temp_dir: Option<TempDir>,
     /// The URL of the REST API, health checks and metrics, such as `http://127.0.0.1:39001`.
     pub(crate) admin_url: String,
     /// The address for agents.
@@ -52,9 +52,9 @@ pub(crate) struct Node {
 
 /// Starts a node in a new directory. `args` are appended to `ampora serve` and override the default ports.
 pub(crate) fn start(args: &[&str]) -> Node {
-    let own = tempfile::tempdir().expect("a directory");
-    let home = own.path().to_owned();
-    launch(home, Some(own), args)
+    let temp_dir = tempfile::tempdir().expect("a directory");
+    let home = temp_dir.path().to_owned();
+    launch(home, Some(temp_dir), args)
 }
 
 /// Starts a node in an existing directory. Its data is in the subdirectory `data`, so a node that is started there
@@ -66,8 +66,8 @@ pub(crate) fn start_in(home: &Path, args: &[&str]) -> Node {
 /// Returns a command for the binary in a directory, without environment variables that would configure it.
 pub(crate) fn ampora(home: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ampora"));
-    let ours = std::env::vars_os().map(|(name, _)| name);
-    for name in ours.filter(|name| name.to_string_lossy().contains("AMPORA_")) {
+    let variables = std::env::vars_os().map(|(name, _)| name);
+    for name in variables.filter(|name| name.to_string_lossy().contains("AMPORA_")) {
         command.env_remove(name);
     }
     command.current_dir(home).stdin(Stdio::null());
@@ -90,7 +90,7 @@ pub(crate) fn eventually<T>(
     panic!("{what}: not reached within {} s", within.as_secs());
 }
 
-fn launch(home: PathBuf, own: Option<TempDir>, args: &[&str]) -> Node {
+fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
     let log = || {
         let log = home.join("serve.log");
         let opened = File::options().create(true).append(true).open(log);
@@ -108,7 +108,7 @@ fn launch(home: PathBuf, own: Option<TempDir>, args: &[&str]) -> Node {
     let mut node = Node {
         child,
         home,
-        _own: own,
+        _temp_dir: temp_dir,
         admin_url: String::new(),
         opamp_addr: SocketAddr::from(([127, 0, 0, 1], 0)),
         token: String::new(),

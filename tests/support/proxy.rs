@@ -45,7 +45,7 @@ pub(crate) fn write(dir: &Path, name: &str, replacements: &[(&str, &str)]) {
         assert!(text.contains(shipped), "{name} has no {shipped}");
         text = text.replace(shipped, replacement);
     }
-    fs::write(dir.join(name), text).expect("written");
+    fs::write(dir.join(name), text).expect("the write succeeds");
 }
 
 /// Starts a proxy in a directory and waits until it accepts connections.

@@ -1,4 +1,4 @@
-//! Tests the check for known vulnerabilities: it reports whether it ran, and fails only if it has found one.
+//! Tests the check for known vulnerabilities: it reports whether it output, and fails only if it has found one.
 
 use std::process::Command;
 
@@ -6,14 +6,14 @@ use std::process::Command;
 fn check(fetch: u8, check: u8) -> (bool, String) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/advisories");
     let deny = format!("() {{ case $1 in fetch) return {fetch};; check) return {check};; esac; }}");
-    let ran = Command::new(script)
+    let output = Command::new(script)
         .arg("deny")
         .env("BASH_FUNC_deny%%", deny)
         .output()
-        .expect("runs");
-    let printed = [ran.stdout, ran.stderr].concat();
+        .expect("the script runs");
+    let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed).into_owned();
-    (ran.status.success(), printed)
+    (output.status.success(), printed)
 }
 
 #[test]

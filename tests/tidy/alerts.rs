@@ -9,8 +9,9 @@ const NAMES: &str = "src/telemetry/names.rs";
 /// The directories of the rules and of the dashboard.
 const QUERIES: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
 
-/// Returns words in the rules that look like a metric of Ampora but are unknown. Recorded series are no problem,
-/// because their names contain colons.
+/// Returns the words in rules and dashboards that look like a metric of Ampora but are not declared.
+///
+/// Recorded series are not reported, because their names contain colons.
 pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
     let named = |path: &str| tree.files.iter().find(|file| file.path == path);
     let names = named(NAMES).and_then(|file| file.text.as_deref());

@@ -8,10 +8,10 @@ pub(crate) fn code_of(source: &str) -> String {
     while at < chars.len() {
         let end = match (chars[at], chars.get(at + 1)) {
             ('/', Some('/')) => line_end(&chars, at),
-            ('/', Some('*')) => block_end(&chars, at),
-            ('"', _) => text_end(&chars, at + 1),
-            ('r', Some('"' | '#')) if !follows_name(&chars, at) => raw_end(&chars, at),
-            ('\'', _) => literal_end(&chars, at),
+            ('/', Some('*')) => block_comment_end(&chars, at),
+            ('"', _) => string_end(&chars, at + 1),
+            ('r', Some('"' | '#')) if !follows_name(&chars, at) => raw_string_end(&chars, at),
+            ('\'', _) => char_literal_end(&chars, at),
             _ => at,
         };
         if end == at {
@@ -29,7 +29,7 @@ pub(crate) fn code_of(source: &str) -> String {
 }
 
 /// Returns the part of a source file before its unit tests.
-pub(crate) fn product_of(code: &str) -> &str {
+pub(crate) fn without_unit_tests(code: &str) -> &str {
     code.split("#[cfg(test)]\nmod tests {")
         .next()
         .unwrap_or(code)
@@ -42,8 +42,8 @@ pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
         line.match_indices(path).any(|(at, found)| {
             let before = line[..at].chars().next_back();
             let after = line[at + found.len()..].chars().next();
-            let goes_on = is_name(path.chars().next_back()) && is_name(after);
-            !(is_name(before) || goes_on)
+            let name_continues = is_name(path.chars().next_back()) && is_name(after);
+            !(is_name(before) || name_continues)
         })
     };
     let numbered = code.lines().enumerate();
@@ -59,7 +59,7 @@ fn line_end(chars: &[char], at: usize) -> usize {
         .unwrap_or(chars.len())
 }
 
-fn block_end(chars: &[char], at: usize) -> usize {
+fn block_comment_end(chars: &[char], at: usize) -> usize {
     let (mut depth, mut i) = (0_usize, at);
     while i + 1 < chars.len() {
         match (chars[i], chars[i + 1]) {
@@ -74,7 +74,7 @@ fn block_end(chars: &[char], at: usize) -> usize {
     chars.len()
 }
 
-fn text_end(chars: &[char], mut i: usize) -> usize {
+fn string_end(chars: &[char], mut i: usize) -> usize {
     while i < chars.len() {
         match chars[i] {
             '\\' => i += 2,
@@ -86,7 +86,7 @@ fn text_end(chars: &[char], mut i: usize) -> usize {
 }
 
 /// Returns the end of `r"…"` or `r#"…"#`, or the start if it is a raw identifier such as `r#type`.
-fn raw_end(chars: &[char], at: usize) -> usize {
+fn raw_string_end(chars: &[char], at: usize) -> usize {
     let hashes = chars[at + 1..].iter().take_while(|c| **c == '#').count();
     if chars.get(at + 1 + hashes) != Some(&'"') {
         return at;
@@ -103,7 +103,7 @@ fn raw_end(chars: &[char], at: usize) -> usize {
 }
 
 /// Returns the end of a character literal, or the start if it is a lifetime.
-fn literal_end(chars: &[char], at: usize) -> usize {
+fn char_literal_end(chars: &[char], at: usize) -> usize {
     match (chars.get(at + 1), chars.get(at + 2)) {
         (Some('\\'), _) => (at + 3..chars.len())
             .find(|i| chars[*i] == '\'')

@@ -16,7 +16,7 @@ const CHANGELOG_PARTS: [&str; 3] = [
     "### Internals",
 ];
 
-/// Most lines of a decision.
+/// Maximum number of lines of a decision record.
 const DECISION_LINES_MAX: usize = 80;
 
 pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {

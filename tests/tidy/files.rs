@@ -2,7 +2,7 @@
 
 use super::tree::Tree;
 
-/// Most lines of a source file.
+/// Maximum number of lines of a source file.
 const LINES_MAX: usize = 500;
 
 /// Largest size of any file, so that cloning the repository stays fast.
@@ -12,11 +12,11 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 const GENERATED: &str = "src/dashboard/web/src/api/schema.ts";
 
 /// Module names that do not describe the content.
-const EMPTY_NAMES: [&str; 7] = [
+const VAGUE_NAMES: [&str; 7] = [
     "util", "utils", "helpers", "common", "misc", "manager", "types",
 ];
 
-pub(crate) fn without_purpose(tree: &Tree) -> Vec<String> {
+pub(crate) fn without_description(tree: &Tree) -> Vec<String> {
     let lacking = tree.rust().filter(|(_, text)| !text.starts_with("//! "));
     lacking
         .map(|(path, _)| format!("{path} does not start with `//! `"))
@@ -44,11 +44,11 @@ pub(crate) fn too_large(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
-pub(crate) fn with_empty_names(tree: &Tree) -> Vec<String> {
+pub(crate) fn with_vague_names(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, _) in tree.rust() {
         for part in path.trim_end_matches(".rs").split('/') {
-            if EMPTY_NAMES.contains(&part) || part.starts_with("new_") {
+            if VAGUE_NAMES.contains(&part) || part.starts_with("new_") {
                 found.push(format!("{path}: `{part}` does not describe the content"));
             }
         }
@@ -63,7 +63,7 @@ fn files_without_a_description_are_found() {
         ("src/b.rs", "use x;\n//! Late.\n"),
     ]);
     assert_eq!(
-        without_purpose(&tree),
+        without_description(&tree),
         ["src/b.rs does not start with `//! `"]
     );
 }
@@ -100,6 +100,6 @@ fn meaningless_names_are_found_in_any_part_of_a_path() {
         "src/a/types.rs",
     ];
     let files: Vec<(&str, &str)> = bad.iter().map(|path| (*path, "")).collect();
-    assert_eq!(with_empty_names(&Tree::of(&files)).len(), bad.len());
-    assert!(with_empty_names(&Tree::of(&[("src/news.rs", ""), ("docs/types.md", "")])).is_empty());
+    assert_eq!(with_vague_names(&Tree::of(&files)).len(), bad.len());
+    assert!(with_vague_names(&Tree::of(&[("src/news.rs", ""), ("docs/types.md", "")])).is_empty());
 }

@@ -20,8 +20,8 @@ fn rewritten(document: &str, part: &str) -> Option<String> {
 
 fn check(path: &str, part: &str) {
     let path = root().join(path);
-    let document = fs::read_to_string(&path).expect("the document");
-    let current = rewritten(&document, part).expect("both marks");
+    let document = fs::read_to_string(&path).expect("a readable document");
+    let current = rewritten(&document, part).expect("the document has both marks");
     if document == current {
         return;
     }

@@ -4,7 +4,7 @@
 //! crates that only one file may use.
 
 use super::{
-    code::{code_of, lines_with, product_of},
+    code::{code_of, lines_with, without_unit_tests},
     tree::Tree,
 };
 
@@ -16,7 +16,7 @@ struct Rule {
     /// Path prefixes that may use the names.
     allowed: &'static [&'static str],
     /// Whether the rule also applies to unit tests.
-    binds_tests: bool,
+    applies_to_tests: bool,
     why: &'static str,
 }
 
@@ -30,7 +30,7 @@ const RULES: &[Rule] = &[
         within: EVERYWHERE,
         // `kv/mod.rs` declares the module `sled`
         allowed: &["storage/src/kv/sled.rs", "storage/src/kv/mod.rs"],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "use the trait `Kv`, which tests implement with a crash model",
     },
     Rule {
@@ -43,14 +43,14 @@ const RULES: &[Rule] = &[
             "storage/src/log/",
             "storage/tests/",
         ],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "only the adapter uses this alpha release",
     },
     Rule {
         names: &["bincode::"],
         within: EVERYWHERE,
         allowed: &["storage/src/codec.rs", "storage/src/codec/"],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "use `storage::codec`, which sets limits and writes envelopes",
     },
     Rule {
@@ -65,63 +65,63 @@ const RULES: &[Rule] = &[
             "benches/",
             "chaos/",
         ],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "only code that handles OpAMP messages uses wire types",
     },
     Rule {
         names: &["tokio::", "openraft::", "std::net::", "std::fs::"],
         within: &["proto/src/"],
         allowed: &[],
-        binds_tests: false,
+        applies_to_tests: false,
         why: "the session must not perform I/O",
     },
     Rule {
         names: &["ampora_proto::", "ampora_storage::", "ampora::"],
         within: &["raft/"],
         allowed: &[],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "`raft` must not depend on other crates of this repository",
     },
     Rule {
         names: &["ampora_raft::", "ampora_storage::", "ampora::"],
         within: &["proto/"],
         allowed: &[],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "`proto` must not depend on other crates of this repository",
     },
     Rule {
         names: &["ampora_proto::", "ampora::"],
         within: &["storage/"],
         allowed: &[],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "`storage` may only depend on `raft`",
     },
     Rule {
         names: &["tokio::spawn", "tokio::task::spawn", "task::spawn"],
         within: PRODUCT,
         allowed: &["src/tasks.rs"],
-        binds_tests: false,
+        applies_to_tests: false,
         why: "use `Tasks`, so that a shutdown can wait for the task",
     },
     Rule {
         names: &["Instant::now", "SystemTime::now"],
         within: PRODUCT,
         allowed: &["src/clock.rs"],
-        binds_tests: false,
+        applies_to_tests: false,
         why: "pass the time as an argument",
     },
     Rule {
         names: &["env::var", "env::vars", "env::var_os", "env::vars_os"],
         within: PRODUCT,
         allowed: &["src/main.rs", "src/dashboard/build.rs"],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "pass the environment as an argument",
     },
     Rule {
         names: &["unsafe"],
         within: EVERYWHERE,
         allowed: &["storage/src/barrier.rs"],
-        binds_tests: true,
+        applies_to_tests: true,
         why: "only the file that replaces a libc function may contain unsafe code",
     },
 ];
@@ -133,14 +133,14 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
         let is_tests = path.ends_with("tests.rs") || path.contains("/tests/");
         for rule in RULES {
             let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-            let bound = rule.binds_tests || !is_tests;
-            if !bound || !starts(rule.within) || starts(rule.allowed) {
+            let applies = rule.applies_to_tests || !is_tests;
+            if !applies || !starts(rule.within) || starts(rule.allowed) {
                 continue;
             }
-            let scanned = if rule.binds_tests {
+            let scanned = if rule.applies_to_tests {
                 &code
             } else {
-                product_of(&code)
+                without_unit_tests(&code)
             };
             for name in rule.names {
                 let lines = lines_with(scanned, name);

@@ -24,11 +24,11 @@ type Check = fn(&Tree) -> Vec<String>;
 const CHECKS: &[(&str, Check)] = &[
     (
         "every source file starts with a description",
-        files::without_purpose,
+        files::without_description,
     ),
     ("source files stay short", files::too_long),
     ("files stay small", files::too_large),
-    ("modules have descriptive names", files::with_empty_names),
+    ("modules have descriptive names", files::with_vague_names),
     ("modules use only allowed imports", imports::misplaced),
     ("modules import in one direction", layers::violations),
     (
@@ -37,7 +37,7 @@ const CHECKS: &[(&str, Check)] = &[
     ),
     (
         "pinned dependencies have exact versions",
-        manifests::floating,
+        manifests::inexact_versions,
     ),
     ("mutants are disabled by default", manifests::mutants),
     ("there are no marks of unfinished work", words::unfinished),

@@ -41,8 +41,8 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
 #[derive(Debug, PartialEq, Eq)]
 struct Dependency<'a> {
     name: &'a str,
-    stated: &'a str,
-    is_of_workspace_table: bool,
+    requirement: &'a str,
+    is_in_workspace_table: bool,
 }
 
 fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
@@ -53,17 +53,17 @@ fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
             section = head.trim_end_matches(']');
         } else if section.ends_with("dependencies")
             && !line.starts_with('#')
-            && let Some((name, stated)) = line.split_once('=')
+            && let Some((name, requirement)) = line.split_once('=')
         {
-            let (name, stated) = match name.trim().split_once('.') {
+            let (name, requirement) = match name.trim().split_once('.') {
                 Some((name, _)) => (name, "workspace = true"),
-                None => (name.trim(), stated.trim()),
+                None => (name.trim(), requirement.trim()),
             };
-            let is_of_workspace_table = section == "workspace.dependencies";
+            let is_in_workspace_table = section == "workspace.dependencies";
             found.push(Dependency {
                 name,
-                stated,
-                is_of_workspace_table,
+                requirement,
+                is_in_workspace_table,
             });
         }
     }
@@ -76,13 +76,13 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
         let crate_dir = path.trim_end_matches("Cargo.toml").trim_end_matches('/');
         for dependency in dependencies(text) {
             let name = dependency.name;
-            for (of, names, why) in FORBIDDEN {
-                if *of == crate_dir && names.contains(&name) {
+            for (restricted, names, why) in FORBIDDEN {
+                if *restricted == crate_dir && names.contains(&name) {
                     found.push(format!("{path} depends on {name}: {why}"));
                 }
             }
-            let is_shared =
-                dependency.is_of_workspace_table || dependency.stated.contains("workspace = true");
+            let is_shared = dependency.is_in_workspace_table
+                || dependency.requirement.contains("workspace = true");
             if !is_shared && !is_workspace_of_its_own(path, text) {
                 found.push(format!(
                     "{path}: {name} has a version of its own; versions belong in the root manifest"
@@ -99,7 +99,7 @@ fn is_workspace_of_its_own(path: &str, text: &str) -> bool {
     path != "Cargo.toml" && text.lines().any(|line| line.trim() == "[workspace]")
 }
 
-/// Checks that only the feature `mutants` of a dependent crate enables the feature `mutants`.
+/// Checks that nothing enables the feature `mutants` of a crate, except another crate's feature of the same name.
 pub(crate) fn mutants(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with("Cargo.toml")) {
@@ -114,14 +114,14 @@ pub(crate) fn mutants(tree: &Tree) -> Vec<String> {
     found
 }
 
-pub(crate) fn floating(tree: &Tree) -> Vec<String> {
+pub(crate) fn inexact_versions(tree: &Tree) -> Vec<String> {
     let root = tree.texts(|path| path == "Cargo.toml").next();
-    let stated = root.map(|(_, text)| dependencies(text)).unwrap_or_default();
+    let declared = root.map(|(_, text)| dependencies(text)).unwrap_or_default();
     let is_exact = |name: &str| {
-        let mut table = stated
+        let mut table = declared
             .iter()
-            .filter(|dependency| dependency.is_of_workspace_table);
-        table.any(|dependency| dependency.name == name && dependency.stated.contains("\"="))
+            .filter(|dependency| dependency.is_in_workspace_table);
+        table.any(|dependency| dependency.name == name && dependency.requirement.contains("\"="))
     };
     let loose = EXACT.into_iter().filter(|name| !is_exact(name));
     loose
@@ -167,7 +167,7 @@ fn separate_workspaces_may_have_their_own_versions() {
 fn inexact_versions_are_found() {
     let root = "[workspace.dependencies]\nbincode = { version = \"=2.0.1\" }\nopenraft = { version = \"0.10\" }\n\
                 openraft-rt = \"=1\"\nopenraft-rt-tokio = \"=1\"\nsled = \"=0.34.7\"\n";
-    let found = floating(&Tree::of(&[("Cargo.toml", root)]));
+    let found = inexact_versions(&Tree::of(&[("Cargo.toml", root)]));
     assert_eq!(
         found,
         ["openraft needs an exact version (`=`) in the root manifest"]

@@ -49,7 +49,7 @@ impl Tree {
         assert!(depth < DEPTH_MAX, "{} is too deep", directory.display());
         for entry in fs::read_dir(directory).expect("a readable directory") {
             let path = entry.expect("a readable entry").path();
-            let kind = fs::symlink_metadata(&path).expect("a file that stays");
+            let kind = fs::symlink_metadata(&path).expect("readable metadata");
             if kind.is_dir() {
                 if !is_skipped(&path) {
                     self.add(root, &path, depth + 1);
@@ -70,11 +70,11 @@ impl Tree {
         &'a self,
         wanted: impl Fn(&str) -> bool + 'a,
     ) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let of = |file: &'a File| Some((file.path.as_str(), file.text.as_deref()?));
+        let path_and_text = |file: &'a File| Some((file.path.as_str(), file.text.as_deref()?));
         self.files
             .iter()
             .filter(move |file| wanted(&file.path))
-            .filter_map(of)
+            .filter_map(path_and_text)
     }
 
     pub(crate) fn rust(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -42,7 +42,7 @@ pub(crate) fn foreign(tree: &Tree) -> Vec<String> {
 
 fn lines_with_any(tree: &Tree, words: &[&str], fold: fn(&str) -> String) -> Vec<String> {
     let mut found = Vec::new();
-    let is_exempt = |path: &str| EXEMPT.iter().any(|spared| path.starts_with(spared));
+    let is_exempt = |path: &str| EXEMPT.iter().any(|prefix| path.starts_with(prefix));
     for (path, text) in tree.texts(|path| !is_exempt(path) && !path.ends_with(".sum")) {
         for (index, line) in text.lines().enumerate() {
             let folded = fold(line);
@@ -63,9 +63,9 @@ fn contains_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, found)| {
         let before = line[..at].chars().next_back();
         let after = line[at + found.len()..].chars().next();
-        let begins = is_name(word.chars().next()) && is_name(before);
-        let ends = is_name(word.chars().next_back()) && is_name(after);
-        !begins && !ends
+        let continues_before = is_name(word.chars().next()) && is_name(before);
+        let continues_after = is_name(word.chars().next_back()) && is_name(after);
+        !continues_before && !continues_after
     })
 }
 

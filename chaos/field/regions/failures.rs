@@ -71,7 +71,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
         .request(AP, Method::POST, "/regions", Some(&acceptance))
         .await
         .body;
-    report.must(
+    report.require(
         "an invitation used twice",
         &twice["detail"].to_string(),
         "refused",
@@ -134,7 +134,7 @@ async fn populate(region: &Region, slots: &[u64]) -> anyhow::Result<Crowd> {
 }
 
 impl World<'_> {
-    /// Waits until `us` sees all agents with their configuration, and checks that they were left alone.
+    /// Waits until `us` sees all agents with their configuration, and checks that no agent was disturbed.
     ///
     /// Only the agents of the region `stopped` may have reconnected, because their own nodes were stopped.
     pub(super) async fn check_agents(
@@ -156,7 +156,7 @@ impl World<'_> {
             (crowd.lost, crowd.offers) = (now.connections_lost, now.offers_applied);
         }
         let result = format!("{lost} connections to running nodes lost, {offers} unplanned offers");
-        self.report.must(
+        self.report.require(
             &format!("agents after {after}"),
             &result,
             "none",
@@ -179,7 +179,7 @@ impl World<'_> {
         let holds = listed == 2 * AGENTS
             && incomplete["region"] == missing
             && incomplete["since"].is_string();
-        self.report.must(
+        self.report.require(
             &format!("merged list {during}"),
             &result,
             "the others, and the reason",
@@ -187,7 +187,7 @@ impl World<'_> {
         );
     }
 
-    /// Leaves `us` one node of `eu`, then another, so that it must change its node at least once.
+    /// Cuts `us` off from two of the three nodes of `eu`, twice, so that it must switch nodes at least once.
     async fn cut_one_node(&mut self) -> anyhow::Result<()> {
         let since = async || named(&self.us.get("/regions").await, "eu")["since"].clone();
         let before = since().await;
@@ -199,7 +199,7 @@ impl World<'_> {
             lab::heal()?;
         }
         let is_same = since().await == before;
-        self.report.must(
+        self.report.require(
             "two of three nodes of a region cut off",
             if is_same { "no outage" } else { "an outage" },
             "no outage",
@@ -245,7 +245,7 @@ impl World<'_> {
             let began = Stopwatch::now();
             self.check_partial(&format!("right after a cut from {direction}"), "eu")
                 .await;
-            self.us.until_shown("eu", "unreachable").await?;
+            self.us.wait_for_region_state("eu", "unreachable").await?;
             self.report.figure(
                 &format!("a cut from {direction} is shown after"),
                 &seconds(began.elapsed()),
@@ -255,21 +255,21 @@ impl World<'_> {
                 .until(&path, |rollout| rollout["ended_at"].is_string())
                 .await?;
             let state = self.eu.get(&path).await["state"].take();
-            self.report.must(
+            self.report.require(
                 &format!("a rollout of `{text}` from us, during the cut"),
                 &state.to_string(),
                 end,
                 state == end,
             );
             lab::heal()?;
-            let took = self.us.until_shown("eu", "reachable").await?;
+            let took = self.us.wait_for_region_state("eu", "reachable").await?;
             self.report
                 .figure("the end of the cut is shown after", &seconds(took));
         }
         let eu = &mut self.crowds[0];
         let seen = eu.fleet.summary();
         eu.offers = seen.offers_applied;
-        self.report.must(
+        self.report.require(
             "offers of the bad version",
             &seen.bad_offers.to_string(),
             "the first stage",
@@ -280,7 +280,7 @@ impl World<'_> {
 
     async fn kill_region(&mut self) -> anyhow::Result<()> {
         self.eu.nodes.clear();
-        let took = self.us.until_shown("eu", "unreachable").await?;
+        let took = self.us.wait_for_region_state("eu", "unreachable").await?;
         self.report
             .figure("a killed region is shown after", &seconds(took));
         self.check_partial("without a killed region", "eu").await;

@@ -16,7 +16,7 @@ pub(crate) use self::failures::independence;
 pub(crate) use self::paging::merged_pages;
 use crate::node::Node;
 use crate::operator::Operator;
-use crate::testbed::SOON;
+use crate::testbed::WAIT_LIMIT;
 use crate::wait::{Stopwatch, until};
 
 /// A cluster with its running nodes.
@@ -57,7 +57,7 @@ impl Region {
                 .await;
             (response.status != 503).then_some(response)
         };
-        let response = until(path, SOON, send).await?;
+        let response = until(path, WAIT_LIMIT, send).await?;
         ensure!(
             response.is_success(),
             "{} {path}: {}",
@@ -74,7 +74,7 @@ impl Region {
         condition: impl Fn(&Value) -> bool,
     ) -> anyhow::Result<Duration> {
         let (began, mut last) = (Stopwatch::now(), Value::Null);
-        let reached = until(path, 3 * SOON, async || {
+        let reached = until(path, 3 * WAIT_LIMIT, async || {
             last = self.get(path).await;
             condition(&last).then_some(())
         });
@@ -84,7 +84,7 @@ impl Region {
         Ok(began.elapsed())
     }
 
-    async fn until_shown(&self, other: &str, state: &str) -> anyhow::Result<Duration> {
+    async fn wait_for_region_state(&self, other: &str, state: &str) -> anyhow::Result<Duration> {
         self.until("/regions", |list| named(list, other)["state"] == state)
             .await
     }
@@ -109,7 +109,7 @@ impl Region {
         .await
     }
 
-    /// Lets `other` call this cluster. Returns the request with which it has accepted.
+    /// Invites `other` to call this cluster. Returns the request with which `other` accepted the invitation.
     async fn invite(&self, other: &Self, grant: &str) -> anyhow::Result<Value> {
         let invitation = json!({"name": other.name, "grant": grant});
         let created = self

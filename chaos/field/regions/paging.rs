@@ -9,7 +9,7 @@ use anyhow::ensure;
 
 use super::{Region, items};
 use crate::report::{Report, note};
-use crate::testbed::SOON;
+use crate::testbed::WAIT_LIMIT;
 use crate::wait::{Stopwatch, seconds, until};
 use crate::{Arguments, crowds};
 
@@ -24,7 +24,7 @@ pub(crate) async fn merged_pages(
     arguments: &Arguments,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let each = arguments.agents / NAMES.len();
+    let per_region = arguments.agents / NAMES.len();
     let (mut regions, mut fleets) = (Vec::new(), Vec::new());
     for (slot, name) in (1..).zip(NAMES) {
         let region = Region::start(home, name, slot).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn merged_pages(
             heartbeat: Duration::from_secs(3600),
             ..crowds::plan(
                 &[slot],
-                each,
+                per_region,
                 arguments.rate.div_ceil(AGENTS_PER_SOCKET.into()),
                 "crowd",
                 slot,
@@ -41,9 +41,14 @@ pub(crate) async fn merged_pages(
         };
         fleets.push(SimulatedFleet::start(plan).await?);
         let took = region
-            .until("/summary", |summary| summary["agents"]["total"] == each)
+            .until("/summary", |summary| {
+                summary["agents"]["total"] == per_region
+            })
             .await?;
-        note(&format!("{name} has {each} agents after {}", seconds(took)));
+        note(&format!(
+            "{name} has {per_region} agents after {}",
+            seconds(took)
+        ));
         if let Some(first) = regions.first() {
             region.invite(first, "read").await?;
         }
@@ -51,7 +56,7 @@ pub(crate) async fn merged_pages(
     }
     let reader = &regions[0];
     let began = Stopwatch::now();
-    let (first, second) = (walk(reader, 1000).await?, walk(reader, 937).await?);
+    let (first, second) = (read_all(reader, 1000).await?, read_all(reader, 937).await?);
     let distinct = first.iter().collect::<BTreeSet<_>>().len();
     let result = format!(
         "{} rows, {distinct} distinct, in {}",
@@ -61,8 +66,8 @@ pub(crate) async fn merged_pages(
     let holds = first == second
         && first.is_sorted()
         && first.len() == distinct
-        && distinct == each * NAMES.len();
-    report.must(
+        && distinct == per_region * NAMES.len();
+    report.require(
         "all pages of five regions, twice, with different page sizes",
         &result,
         "complete, sorted and equal",
@@ -83,13 +88,13 @@ pub(crate) async fn merged_pages(
 }
 
 /// Returns the uid and the region of every agent. A page that lacks a region is requested again.
-async fn walk(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
-    let (mut rows, mut rest) = (Vec::new(), String::new());
+async fn read_all(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
+    let (mut rows, mut continuation) = (Vec::new(), String::new());
     loop {
-        let path = format!("/agents?region=*&fields=row&limit={limit}{rest}");
+        let path = format!("/agents?region=*&fields=row&limit={limit}{continuation}");
         let is_complete =
             |page: &serde_json::Value| page["incomplete"].as_array().is_some_and(Vec::is_empty);
-        let page = until(&path, SOON, async || {
+        let page = until(&path, WAIT_LIMIT, async || {
             Some(reader.get(&path).await).filter(is_complete)
         })
         .await?;
@@ -99,7 +104,7 @@ async fn walk(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
                 .map(|row| format!("{} {}", row["instance_uid"], row["region"])),
         );
         match page["continue"].as_str() {
-            Some(token) => rest = format!("&continue={token}"),
+            Some(token) => continuation = format!("&continue={token}"),
             None => return Ok(rows),
         }
     }

@@ -17,7 +17,7 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
         eu.join(new).await?;
         // The admin token of a node ends with its membership.
         eu.operator = Operator::new(eu.nodes[&new].token()?)?;
-        eu.until_shown("us", "reachable").await?;
+        eu.wait_for_region_state("us", "reachable").await?;
         let address = json!(format!("{}:4322", lab::address(new)));
         us.until("/regions", |list| {
             items(named(list, "eu"), "addresses").contains(&address)
@@ -46,7 +46,7 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
     })
     .await?;
     let is_same = named(&us.get("/regions").await, "eu")["since"] == named(&before, "eu")["since"];
-    world.report.must(
+    world.report.require(
         "all keys and addresses of a region replaced",
         if is_same { "no outage" } else { "an outage" },
         "no outage",

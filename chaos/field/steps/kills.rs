@@ -6,14 +6,14 @@ use anyhow::{Context, ensure};
 
 use crate::dispatches;
 use crate::report::note;
-use crate::testbed::{SOON, Testbed};
+use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds, until};
 
 /// Number of agents of the killed node that must restart.
 const RESTARTED_AGENTS: usize = 20;
 
 /// How often the leader is killed.
-const LEADERS: usize = 3;
+const LEADER_KILLS: usize = 3;
 
 /// Longest time until a simulated agent connects again, including the first attempt.
 const RECONNECT: Duration = Duration::from_millis(1500);
@@ -24,16 +24,16 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
     let victim = *testbed.others(leader).last().context("a follower")?;
     let other = *testbed.others(victim).first().context("another node")?;
     note(&format!("kill -9 of node {victim}; node {leader} leads"));
-    let all = testbed.agents();
-    let owned = owned_by(testbed, other, victim).await?;
-    let moved = some_of(testbed, other, victim).await?;
+    let agent_count = testbed.agents();
+    let owned = count_owned_by(testbed, other, victim).await?;
+    let moved = sample_agents_of(testbed, other, victim).await?;
     let restarts = testbed.total(|crowd| crowd.restarts);
-    testbed.shown();
+    testbed.take_peak_counts();
     testbed.kill(victim)?;
     let began = Stopwatch::now();
     testbed
-        .until_seen(other, "the others own every agent", |seen| {
-            seen.owned_without(victim) == all
+        .wait_for_cluster(other, "the others own every agent", |seen| {
+            seen.owned_excluding(victim) == agent_count
         })
         .await?;
     let took = began.elapsed();
@@ -44,25 +44,25 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
         let id = response.body["id"].as_str().context("an id")?;
         ids.push(id.to_owned());
     }
-    until("finished restarts", SOON, async || {
-        let results = dispatches::ends(&testbed.operator, other, &ids).await;
+    until("finished restarts", WAIT_LIMIT, async || {
+        let results = dispatches::results(&testbed.operator, other, &ids).await;
         (results.succeeded == ids.len()).then_some(())
     })
     .await?;
-    let again = testbed.total(|crowd| crowd.restarts) - restarts;
+    let new_restarts = testbed.total(|crowd| crowd.restarts) - restarts;
     testbed.report.add_with_target(
         &format!("kill -9 of a follower that owns {owned} agents: time until the other nodes own all of them; time until {RESTARTED_AGENTS} of them have carried out a restart"),
-        &format!("{}; {} ({again})", seconds(took), seconds(began.elapsed())),
+        &format!("{}; {} ({new_restarts})", seconds(took), seconds(began.elapsed())),
         "reconnect time + 1 s",
         took <= RECONNECT + Duration::from_secs(1),
     );
-    let peaks = testbed.shown();
+    let peaks = testbed.take_peak_counts();
     testbed.start_again(victim).await?;
-    not_disconnected(testbed, "this kill", peaks.disconnected, peaks.stale);
+    require_none_disconnected(testbed, "this kill", peaks.disconnected, peaks.stale);
     Ok(())
 }
 
-async fn owned_by(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<usize> {
+async fn count_owned_by(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<usize> {
     let seen = testbed
         .operator
         .cluster(queried)
@@ -73,7 +73,11 @@ async fn owned_by(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result
 }
 
 /// Returns some agents of a node.
-async fn some_of(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<Vec<String>> {
+async fn sample_agents_of(
+    testbed: &Testbed,
+    queried: u64,
+    owner: u64,
+) -> anyhow::Result<Vec<String>> {
     let page = testbed
         .operator
         .get(queried, "/agents?limit=1000")
@@ -85,8 +89,8 @@ async fn some_of(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<
     Ok(uids.take(RESTARTED_AGENTS).collect())
 }
 
-fn not_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale: u64) {
-    testbed.report.must(
+fn require_none_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale: u64) {
+    testbed.report.require(
         &format!("most agents shown as disconnected and as stale during {when}"),
         &format!("{disconnected}, {stale}"),
         "0 disconnected",
@@ -97,42 +101,42 @@ fn not_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale:
 /// Kills the leader several times.
 pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
     let (mut writes, mut owned) = (Vec::new(), Vec::new());
-    testbed.shown();
-    for turn in 0..LEADERS {
+    testbed.take_peak_counts();
+    for round in 0..LEADER_KILLS {
         let leader = testbed.leader().await?;
         let others = testbed.others(leader);
-        let other = others[turn % others.len()];
+        let other = others[round % others.len()];
         note(&format!("kill -9 of node {leader}, the leader"));
-        let all = testbed.agents();
+        let agent_count = testbed.agents();
         testbed.kill(leader)?;
         let began = Stopwatch::now();
-        let group = format!("killed-{turn}");
-        until("a write", SOON, async || {
+        let group = format!("killed-{round}");
+        until("a write", WAIT_LIMIT, async || {
             let response = testbed.operator.write(other, &group).await;
             response.is_success().then_some(())
         })
         .await?;
         writes.push(began.elapsed());
         testbed
-            .until_seen(other, "the others own every agent", |seen| {
-                seen.owned_without(leader) == all
+            .wait_for_cluster(other, "the others own every agent", |seen| {
+                seen.owned_excluding(leader) == agent_count
             })
             .await?;
         owned.push(began.elapsed());
         testbed.start_again(leader).await?;
     }
-    let words = |times: &[Duration]| {
+    let format_times = |times: &[Duration]| {
         let times: Vec<String> = times.iter().map(|time| seconds(*time)).collect();
         times.join(", ")
     };
     let reached = writes.iter().all(|took| *took <= Duration::from_secs(2));
     testbed.report.add_with_target(
         "kill -9 of the leader: time until another node accepts a write; time until the other nodes own its agents",
-        &format!("{}; {}", words(&writes), words(&owned)),
+        &format!("{}; {}", format_times(&writes), format_times(&owned)),
         "write ≤ 2 s",
         reached,
     );
-    let peaks = testbed.shown();
-    not_disconnected(testbed, "these kills", peaks.disconnected, peaks.stale);
+    let peaks = testbed.take_peak_counts();
+    require_none_disconnected(testbed, "these kills", peaks.disconnected, peaks.stale);
     Ok(())
 }

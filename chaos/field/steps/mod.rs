@@ -18,7 +18,7 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
         &load.join(", "),
     );
     note("the fleet without agents");
-    quiet::log(testbed, "no agents").await?;
+    quiet::measure_writes(testbed, "no agents").await?;
     let took = testbed.connect_crowd().await?;
     let (agents, rate) = (testbed.agents(), testbed.arguments.rate);
     testbed.report.figure(
@@ -28,7 +28,7 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
         &seconds(took),
     );
     quiet::settled(testbed).await?;
-    quiet::log(testbed, &format!("{agents} idle agents")).await?;
+    quiet::measure_writes(testbed, &format!("{agents} idle agents")).await?;
     paces::hundred_a_second(testbed).await?;
     kills::owner(testbed).await?;
     kills::leaders(testbed).await?;
@@ -39,7 +39,7 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
     partitions::loss(testbed).await?;
     let began = Stopwatch::now();
     let codes = testbed.end().await?;
-    testbed.report.must(
+    testbed.report.require(
         "SIGTERM to all nodes at once, with all agents connected: time until the last one has ended",
         &format!("{}, exit codes {codes:?}", seconds(began.elapsed())),
         "0",

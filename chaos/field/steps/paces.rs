@@ -8,16 +8,16 @@ use anyhow::Context;
 use crate::age::Ages;
 use crate::dispatches::{self, DispatchResults, PacedRequests, Responses, Totals, percentile};
 use crate::report::note;
-use crate::testbed::{SOON, Testbed};
+use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds};
 
 const PER_SECOND: u32 = 100;
 
 /// Duration of the test.
-const LENGTH: Duration = Duration::from_secs(20);
+const TEST_DURATION: Duration = Duration::from_secs(20);
 
 /// Duration of the measurements before and after a node joins.
-const AROUND: Duration = Duration::from_secs(5);
+const BASELINE_DURATION: Duration = Duration::from_secs(5);
 
 /// Target for the 99th percentile.
 const TARGET_MS: f64 = 50.0;
@@ -26,83 +26,83 @@ const TARGET_MS: f64 = 50.0;
 pub(crate) async fn hundred_a_second(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("100 restarts per second");
     let slots = testbed.slots();
-    let before = Ages::until_now(&testbed.operator, &slots).await;
+    let before = Ages::read_from(&testbed.operator, &slots).await;
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
-    tokio::time::sleep(LENGTH).await;
-    let asked = pace.stop().await?;
-    let ends = dispatches::ends(&testbed.operator, 1, &asked.accepted).await;
-    let ages = Ages::until_now(&testbed.operator, &slots).await;
+    tokio::time::sleep(TEST_DURATION).await;
+    let responses = pace.stop().await?;
+    let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
+    let ages = Ages::read_from(&testbed.operator, &slots).await;
     report_latency(testbed, "100 restarts per second", &ages.since(&before));
-    counted(testbed, "100 restarts per second", &asked, &ends).await
+    check_deliveries(testbed, "100 restarts per second", &responses, &results).await
 }
 
 /// Adds a fourth node while restarts are requested.
 pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("a fourth node joins during 100 restarts per second");
     let slots = testbed.slots();
-    let first = Ages::until_now(&testbed.operator, &slots).await;
+    let first = Ages::read_from(&testbed.operator, &slots).await;
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
-    tokio::time::sleep(AROUND).await;
-    let before = Ages::until_now(&testbed.operator, &slots).await;
+    tokio::time::sleep(BASELINE_DURATION).await;
+    let before = Ages::read_from(&testbed.operator, &slots).await;
     let began = Stopwatch::now();
     testbed.start(4).await?;
-    let serves = began.elapsed();
+    let ready_after = began.elapsed();
     let leader = testbed.leader().await?;
-    let learns = |node: &crate::operator::Member| {
+    let is_up_to_date_learner = |node: &crate::operator::Member| {
         node.id == 4 && node.live && node.role == "learner" && node.lag == Some(0)
     };
     testbed
-        .until_seen(leader, "an up-to-date learner", |seen| {
-            seen.nodes.iter().any(learns)
+        .wait_for_cluster(leader, "an up-to-date learner", |seen| {
+            seen.nodes.iter().any(is_up_to_date_learner)
         })
         .await?;
     let took = began.elapsed();
-    let joined = Ages::until_now(&testbed.operator, &slots).await;
-    tokio::time::sleep(AROUND).await;
-    let asked = pace.stop().await?;
-    let last = Ages::until_now(&testbed.operator, &slots).await;
+    let joined = Ages::read_from(&testbed.operator, &slots).await;
+    tokio::time::sleep(BASELINE_DURATION).await;
+    let responses = pace.stop().await?;
+    let last = Ages::read_from(&testbed.operator, &slots).await;
     testbed.report.figure(
         "a fourth node joins during 100 restarts per second: time until it is ready; time until it is an up-to-date learner",
-        &format!("{}; {}", seconds(serves), seconds(took)),
+        &format!("{}; {}", seconds(ready_after), seconds(took)),
     );
     report_latency(testbed, "before it joins", &before.since(&first));
     report_latency(testbed, "while it joins", &joined.since(&before));
     report_latency(testbed, "after it has joined", &last.since(&joined));
-    let ends = dispatches::ends(&testbed.operator, 4, &asked.accepted).await;
-    counted(testbed, "while a fourth node joins", &asked, &ends).await?;
-    testbed.one_cluster(SOON).await.map(drop)
+    let results = dispatches::results(&testbed.operator, 4, &responses.accepted).await;
+    check_deliveries(testbed, "while a fourth node joins", &responses, &results).await?;
+    testbed.wait_until_recovered(WAIT_LIMIT).await.map(drop)
 }
 
 fn report_latency(testbed: &mut Testbed, when: &str, ages: &Ages) {
-    let (half, most) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
+    let (p50, p99) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
     testbed.report.add_with_target(
         &format!("{when}: time from accepted to the socket, p50 and p99"),
-        &format!("{half:.0} ms and {most:.0} ms of {:.0}", ages.count()),
+        &format!("{p50:.0} ms and {p99:.0} ms of {:.0}", ages.count()),
         "p99 ≤ 50 ms",
-        most <= TARGET_MS,
+        p99 <= TARGET_MS,
     );
 }
 
 /// Checks that every dispatch is finished, including those whose request had no response, and that the agents carried
 /// out what the results report.
-pub(crate) async fn counted(
+pub(crate) async fn check_deliveries(
     testbed: &mut Testbed,
     when: &str,
-    asked: &Responses,
-    ends: &DispatchResults,
+    responses: &Responses,
+    results: &DispatchResults,
 ) -> anyhow::Result<()> {
-    let took = |of_hundred| percentile(&ends.ended_ms, of_hundred);
-    testbed.report.must(
+    let took = |percent| percentile(&results.ended_ms, percent);
+    testbed.report.require(
         &format!("{when}: requested restarts; results with the time from accepted to confirmed"),
         &format!(
             "{}; {}, p50 {} ms, p99 {} ms",
-            asked.describe(),
-            ends.describe(),
+            responses.describe(),
+            results.describe(),
             took(50),
             took(99)
         ),
         "all finished",
-        ends.open == 0,
+        results.open == 0,
     );
     let slot = *testbed.slots().last().context("a node")?;
     let totals = Totals::of_fleet(&testbed.operator, slot).await?;
@@ -112,7 +112,7 @@ pub(crate) async fn counted(
         open,
     } = totals;
     let restarts = testbed.restarts();
-    testbed.report.must(
+    testbed.report.require(
         "all deliveries so far: succeeded, failed, unfinished; restarts that agents carried out",
         &format!("{succeeded}, {failed}, {open}; {restarts}"),
         "no duplicate restart",

@@ -14,17 +14,17 @@ use crate::lab::{self, Direction};
 use crate::operator::ApiResponse;
 use crate::report::note;
 use crate::steps::paces;
-use crate::testbed::{SOON, Testbed};
+use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds, until};
 
 /// Restarts per second during the test.
 const PER_SECOND: u32 = 20;
 
 /// Duration of the test before the cut, so that some restarts are in progress at that moment.
-const BEFORE: Duration = Duration::from_secs(2);
+const BEFORE_CUT: Duration = Duration::from_secs(2);
 
 /// New agents that connect to the old leader after its lease has ended.
-const LATE: usize = 5;
+const LATE_AGENTS: usize = 5;
 
 /// The log message of a node whose lease has ended.
 const LEASE_LOST: &str = "cannot renew the liveness lease without a quorum";
@@ -40,24 +40,24 @@ const OBSERVE_AFTER_LEASE_LOSS: Duration = Duration::from_secs(5);
 struct Cut {
     name: &'static str,
     sends: bool,
-    hears: bool,
+    receives: bool,
 }
 
 const CUTS: [Cut; 3] = [
     Cut {
         name: "leader isolated in both directions",
         sends: false,
-        hears: false,
+        receives: false,
     },
     Cut {
         name: "leader can only send",
         sends: true,
-        hears: false,
+        receives: false,
     },
     Cut {
         name: "leader can only receive",
         sends: false,
-        hears: true,
+        receives: true,
     },
 ];
 
@@ -66,7 +66,7 @@ impl Cut {
         let out = others.iter().map(|other| (leader, *other));
         let back = others.iter().map(|other| (*other, leader));
         let out = out.filter(|_| !self.sends);
-        out.chain(back.filter(|_| !self.hears)).collect()
+        out.chain(back.filter(|_| !self.receives)).collect()
     }
 }
 
@@ -84,10 +84,10 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
         let crowd = crowds::witnesses(slot, WITNESSES, slot).await?;
         testbed.witnesses.push((slot, crowd));
     }
-    testbed.one_cluster(SOON).await?;
+    testbed.wait_until_recovered(WAIT_LIMIT).await?;
     assign(testbed, 1, "first: 1\n").await?;
-    for (turn, cut) in CUTS.into_iter().enumerate() {
-        partition(testbed, turn, cut).await?;
+    for (round, cut) in CUTS.into_iter().enumerate() {
+        partition(testbed, round, cut).await?;
     }
     Ok(())
 }
@@ -134,23 +134,23 @@ fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
     )
 }
 
-async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Result<()> {
+async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Result<()> {
     let leader = testbed.leader().await?;
     let others = testbed.others(leader);
     let majority = *others.first().context("another node")?;
     note(&format!("{}; the leader is node {leader}", cut.name));
-    testbed.shown();
+    testbed.take_peak_counts();
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let renamed = testbed.total(|crowd| crowd.renamed);
     let lease_losses = lease_losses(testbed, leader)?;
     let slots = testbed.slots();
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
-    tokio::time::sleep(BEFORE).await;
+    tokio::time::sleep(BEFORE_CUT).await;
 
     lab::cut(&cut.directions(leader, &others))?;
     let began = Stopwatch::now();
-    written(testbed, cut, majority, turn, began).await?;
-    let lease_lost_after = until("the lease of the old leader ends", SOON, async || {
+    measure_first_write(testbed, cut, majority, round, began).await?;
+    let lease_lost_after = until("the lease of the old leader ends", WAIT_LIMIT, async || {
         let now = self::lease_losses(testbed, leader).ok()?;
         (now > lease_losses).then(|| began.elapsed())
     })
@@ -159,16 +159,16 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
         &format!("{}: time until its lease has ended", cut.name),
         &seconds(lease_lost_after),
     );
-    let late = check_old_leader(testbed, turn, cut, leader, majority).await?;
+    let late = check_old_leader(testbed, round, cut, leader, majority).await?;
 
     lab::heal()?;
     let healing = Stopwatch::now();
-    let recovery_time = testbed.one_cluster(SOON).await?;
-    until("offers to the waiting agents", SOON, async || {
+    let recovery_time = testbed.wait_until_recovered(WAIT_LIMIT).await?;
+    until("offers to the waiting agents", WAIT_LIMIT, async || {
         let newcomers = testbed.witnesses.last()?.1.summary();
-        let theirs = witness_counts(testbed, leader).offers;
-        let all = newcomers.offers_applied >= LATE as u64 && theirs > late.offers;
-        all.then_some(())
+        let offers_now = witness_counts(testbed, leader).offers;
+        let delivered = newcomers.offers_applied >= LATE_AGENTS as u64 && offers_now > late.offers;
+        delivered.then_some(())
     })
     .await?;
     testbed.report.figure(
@@ -176,8 +176,8 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
         &format!("{}; {}", seconds(recovery_time), seconds(healing.elapsed())),
     );
     let responses = pace.stop().await?;
-    let results = dispatches::ends(&testbed.operator, majority, &responses.accepted).await;
-    let sent = results.sent_without(leader);
+    let results = dispatches::results(&testbed.operator, majority, &responses.accepted).await;
+    let sent = results.sent_ms_excluding(leader);
     testbed.report.figure(
         &format!("{}: restarts on the other nodes before, during and after the cut: time from accepted to marked as sent, p50, p99, maximum", cut.name),
         &format!(
@@ -188,14 +188,14 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
             sent.len()
         ),
     );
-    paces::counted(testbed, cut.name, &responses, &results).await?;
-    let peaks = testbed.shown();
+    paces::check_deliveries(testbed, cut.name, &responses, &results).await?;
+    let peaks = testbed.take_peak_counts();
     let (lost, renamed) = (
         testbed.total(|crowd| crowd.connections_lost) - lost,
         testbed.total(|crowd| crowd.renamed) - renamed,
     );
     let agents = testbed.agents();
-    testbed.report.must(
+    testbed.report.require(
         &format!("{}, whole test: agents; lost connections; changed instance UIDs; most agents shown as disconnected, as stale", cut.name),
         &format!("{agents}; {lost}; {renamed}; {}, {}", peaks.disconnected, peaks.stale),
         "0, 0, 0 disconnected",
@@ -210,11 +210,11 @@ fn lease_losses(testbed: &Testbed, slot: u64) -> anyhow::Result<usize> {
 
 /// Measures how long it takes until the majority accepts one of the repeated writes, and reports the response to the
 /// first write, which is in progress when the leader is isolated.
-async fn written(
+async fn measure_first_write(
     testbed: &mut Testbed,
     cut: Cut,
     majority: u64,
-    turn: usize,
+    round: usize,
     began: Stopwatch,
 ) -> anyhow::Result<()> {
     let mut calls = JoinSet::new();
@@ -224,7 +224,7 @@ async fn written(
     while accepted.is_none() || first.is_none() {
         tokio::select! {
             _ = tick.tick(), if accepted.is_none() => {
-                let (operator, group) = (testbed.operator.clone(), format!("cut-{turn}-{tries}"));
+                let (operator, group) = (testbed.operator.clone(), format!("cut-{round}-{tries}"));
                 let number = tries;
                 tries += 1;
                 calls.spawn(async move { (number, operator.write(majority, &group).await) });
@@ -238,7 +238,7 @@ async fn written(
                 }
             }
         }
-        anyhow::ensure!(began.elapsed() < SOON, "no write is accepted");
+        anyhow::ensure!(began.elapsed() < WAIT_LIMIT, "no write is accepted");
     }
     let took = accepted.context("a write")?;
     testbed.report.add_with_target(
@@ -261,32 +261,32 @@ async fn written(
 /// Checks how the old leader behaves after its lease has ended.
 async fn check_old_leader(
     testbed: &mut Testbed,
-    turn: usize,
+    round: usize,
     cut: Cut,
     leader: u64,
     majority: u64,
 ) -> anyhow::Result<Counts> {
     let other = testbed.others(leader);
     let before = witness_counts(testbed, leader);
-    let theirs: u64 = other
+    let offers_before: u64 = other
         .iter()
         .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
-    let late = crowds::witnesses(leader, LATE, 100 + turn as u64).await?;
+    let late = crowds::witnesses(leader, LATE_AGENTS, 100 + round as u64).await?;
     testbed.witnesses.push((leader, late));
-    assign(testbed, majority, &format!("turn: {turn}\n")).await?;
+    assign(testbed, majority, &format!("turn: {round}\n")).await?;
     let refused = testbed.operator.write(leader, "never").await;
     let read = testbed.operator.get(leader, "/groups").await;
     tokio::time::sleep(OBSERVE_AFTER_LEASE_LOSS).await;
     let after = witness_counts(testbed, leader);
-    let now: u64 = other
+    let offers_after: u64 = other
         .iter()
         .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
     let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
     let newcomers = newcomers.context("the late agents")?;
     let is_stale = read.headers.contains_key("ampora-stale");
-    testbed.report.must(
+    testbed.report.require(
         &format!(
             "{}: the old leader rejects a change; marks a read as stale",
             cut.name
@@ -297,21 +297,21 @@ async fn check_old_leader(
     );
     let replies = after.replies - before.replies;
     let offers = after.offers - before.offers + newcomers.offers_applied;
-    testbed.report.must(
-        &format!("{}: in the {} s after its lease ended, the old leader acknowledged this many messages of {WITNESSES} agents, and of {LATE} new ones; offers to them; lost connections", cut.name, OBSERVE_AFTER_LEASE_LOSS.as_secs()),
+    testbed.report.require(
+        &format!("{}: in the {} s after its lease ended, the old leader acknowledged this many messages of {WITNESSES} agents, and of {LATE_AGENTS} new ones; offers to them; lost connections", cut.name, OBSERVE_AFTER_LEASE_LOSS.as_secs()),
         &format!("{replies}, {}; {offers}; {}", newcomers.replies, after.lost - before.lost),
         "≥ 4 each, > 0; 0; 0",
         replies >= 4 * WITNESSES as u64 && newcomers.replies > 0 && offers == 0 && after.lost == before.lost,
     );
     let wanted = (WITNESSES * other.len()) as u64;
-    testbed.report.must(
+    testbed.report.require(
         &format!(
             "{}: agents of the other nodes, of {wanted}, that were offered the newly assigned configuration",
             cut.name
         ),
-        &format!("{}", now - theirs),
+        &format!("{}", offers_after - offers_before),
         "all",
-        now - theirs == wanted,
+        offers_after - offers_before == wanted,
     );
     Ok(after)
 }
@@ -330,11 +330,11 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
         .iter()
         .flat_map(|from| slots.iter().map(move |to| (*from, *to)));
     let directions: Vec<Direction> = pairs.filter(|(from, to)| from != to).collect();
-    testbed.shown();
+    testbed.take_peak_counts();
     let term = testbed.operator.cluster(1).await.context("an answer")?.term;
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
-    lab::lose_some(&directions)?;
+    lab::drop_at_random(&directions)?;
     let began = Stopwatch::now();
     let (mut writes, mut tries) = (0, 0);
     while began.elapsed() < length {
@@ -344,9 +344,9 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     lab::heal()?;
-    let recovery_time = testbed.one_cluster(SOON).await?;
+    let recovery_time = testbed.wait_until_recovered(WAIT_LIMIT).await?;
     let responses = pace.stop().await?;
-    let results = dispatches::ends(&testbed.operator, 1, &responses.accepted).await;
+    let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
     let terms = testbed.operator.cluster(1).await.context("an answer")?.term - term;
     let name = format!(
         "{} % of packets between nodes lost for half a minute",
@@ -356,10 +356,10 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
         &format!("{name}: accepted writes; new terms; time until the cluster has recovered"),
         &format!("{writes} of {tries}; {terms}; {}", seconds(recovery_time)),
     );
-    paces::counted(testbed, &name, &responses, &results).await?;
-    let peaks = testbed.shown();
+    paces::check_deliveries(testbed, &name, &responses, &results).await?;
+    let peaks = testbed.take_peak_counts();
     let lost = testbed.total(|crowd| crowd.connections_lost) - lost;
-    testbed.report.must(
+    testbed.report.require(
         &format!("{name}: lost agent connections; most agents shown as disconnected, as stale"),
         &format!("{lost}; {}, {}", peaks.disconnected, peaks.stale),
         "0; 0 disconnected",

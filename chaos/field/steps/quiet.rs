@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::lab;
-use crate::testbed::{SOON, Testbed};
+use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, until};
 
 /// Duration of a measurement.
 const WINDOW: Duration = Duration::from_secs(40);
 
 /// Log entries per second of an idle fleet: two ticks and a margin.
-const QUIET: u64 = 4;
+const QUIET_ENTRIES: u64 = 4;
 
 struct Counters {
     entries: u64,
@@ -35,8 +35,9 @@ impl Counters {
     }
 }
 
-/// Rows are written after the log, and the store reorganizes its files later. This is finished when all nodes
-/// together write at most this many bytes between two checks. The number of checks is limited.
+/// The disks count as idle once all nodes together write at most this many bytes between two samples.
+///
+/// Writes continue after the log is idle, because the store writes rows and reorganizes its files later.
 const QUIET_BYTES: u64 = 4_000_000;
 const SAMPLES: usize = 12;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -44,11 +45,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Waits until everything that the connecting agents caused is written.
 pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
     let mut last = 0;
-    until("a quiet log", SOON, async || {
+    until("a quiet log", WAIT_LIMIT, async || {
         let index = testbed.operator.cluster(1).await?.last_log_index;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let then = std::mem::replace(&mut last, index);
-        (index - then <= QUIET).then_some(())
+        (index - then <= QUIET_ENTRIES).then_some(())
     })
     .await?;
     let mut last = 0;
@@ -64,7 +65,7 @@ pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
 }
 
 /// Measures log entries and bytes per minute.
-pub(crate) async fn log(testbed: &mut Testbed, scenario: &str) -> anyhow::Result<()> {
+pub(crate) async fn measure_writes(testbed: &mut Testbed, scenario: &str) -> anyhow::Result<()> {
     let (before, began) = (Counters::now(testbed).await?, Stopwatch::now());
     tokio::time::sleep(WINDOW).await;
     let (after, took) = (Counters::now(testbed).await?, began.elapsed());

@@ -15,17 +15,17 @@ use uuid::Uuid;
 use super::Clients;
 use super::reporter::Reporter;
 use crate::handle::NewConnection;
-use crate::invariants::acts;
+use crate::invariants::instructions;
 use crate::rng::Rng;
 
-/// Messages on a connection that were not read yet.
+/// Maximum number of unread messages in each direction of a connection.
 const SOCKET_MAX: usize = 16;
 
 /// How long the agent waits for a response before it closes the connection.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A text in configurations that makes every agent fail.
-pub(super) const BAD: &str = "breaks";
+pub(super) const BAD_MARKER: &str = "breaks";
 
 /// The observable state of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ struct SimulatedAgent {
 }
 
 /// Runs the agent. Never returns.
-pub(super) async fn live(clients: Clients, number: usize, mut rng: Rng) {
+pub(super) async fn run(clients: Clients, number: usize, mut rng: Rng) {
     let bits = u128::from(rng.number()) << 64 | u128::from(rng.number());
     let uid = uuid::Builder::from_u128(bits)
         .with_version(uuid::Version::SortRand)
@@ -81,8 +81,8 @@ impl SimulatedAgent {
             applied: self.reporter.applied().to_vec(),
             healthy: self.reporter.is_healthy(),
         };
-        if let Some(known) = self.clients.agents.lock().get_mut(self.number) {
-            *known = state;
+        if let Some(published) = self.clients.agents.lock().get_mut(self.number) {
+            *published = state;
         }
     }
 
@@ -106,7 +106,7 @@ impl SimulatedAgent {
             return;
         }
         let hello = if self.rng.chance(500) {
-            self.reporter.everything()
+            self.reporter.full_state()
         } else {
             self.reporter.heartbeat()
         };
@@ -118,13 +118,13 @@ impl SimulatedAgent {
             self.reporter.uid, handle.node
         ));
         self.publish_state(Some(handle.node));
-        let mut silent = Duration::ZERO;
+        let mut silent_for = Duration::ZERO;
         loop {
             let pause = self.rng.millis(300, 2_500);
             match tokio::time::timeout(pause, receive.recv()).await {
                 Ok(None) => return,
                 Ok(Some(bytes)) => {
-                    silent = Duration::ZERO;
+                    silent_for = Duration::ZERO;
                     for response in self.receive(&bytes) {
                         // an agent takes a moment to react
                         let pause = self.rng.millis(1, 60);
@@ -136,8 +136,8 @@ impl SimulatedAgent {
                     self.publish_state(Some(handle.node));
                 }
                 Err(_elapsed) => {
-                    silent += pause;
-                    if silent > TIMEOUT || self.rng.chance(4) {
+                    silent_for += pause;
+                    if silent_for > TIMEOUT || self.rng.chance(4) {
                         return;
                     }
                     let outgoing = if !self.clients.have_faults_ended() && self.rng.chance(150) {
@@ -161,8 +161,10 @@ impl SimulatedAgent {
         let Some(Ok(message)) = bytes.get(1..).map(wire::ServerToAgent::decode) else {
             return Vec::new();
         };
-        for act in acts(bytes) {
-            self.clients.oracle.received(self.reporter.uid, &act);
+        for instruction in instructions(bytes) {
+            self.clients
+                .oracle
+                .received(self.reporter.uid, &instruction);
         }
         let mut outgoing = Vec::new();
         if let Some(new) = &message.agent_identification
@@ -176,16 +178,16 @@ impl SimulatedAgent {
             let files = offer.config.unwrap_or_default().config_map;
             let bodies = files.into_values().map(|file| file.body);
             let fails = bodies.into_iter().any(|body| {
-                body.windows(BAD.len())
-                    .any(|window| window == BAD.as_bytes())
+                body.windows(BAD_MARKER.len())
+                    .any(|window| window == BAD_MARKER.as_bytes())
             });
             outgoing.extend(self.reporter.offered(offer.config_hash, fails));
         }
         if message.command.is_some() {
-            outgoing.extend(self.reporter.restarts());
+            outgoing.extend(self.reporter.restart());
         }
         if message.flags & 1 != 0 {
-            outgoing.push(self.reporter.everything());
+            outgoing.push(self.reporter.full_state());
         }
         outgoing
     }

@@ -33,7 +33,7 @@ pub struct Clients {
     pub oracle: Oracle,
     /// The state of the agents.
     pub agents: Arc<Mutex<Vec<AgentState>>>,
-    /// Their tasks.
+    /// The tasks of agents and operators.
     pub tasks: Tasks,
     /// Set when operators must stop.
     pub faults_ended: Arc<std::sync::atomic::AtomicBool>,
@@ -45,7 +45,7 @@ impl Clients {
         for number in 0..AGENTS {
             let purpose = 1_000 + u64::try_from(number).unwrap_or(0);
             self.tasks
-                .spawn(agent::live(self.clone(), number, Rng::new(seed, purpose)));
+                .spawn(agent::run(self.clone(), number, Rng::new(seed, purpose)));
         }
         let operators = [
             operator::Role::Configurations,
@@ -55,7 +55,7 @@ impl Clients {
             operator::Role::Registers,
         ];
         for (number, role) in (2_000..).zip(operators) {
-            self.tasks.spawn(operator::live(
+            self.tasks.spawn(operator::run(
                 self.clone(),
                 number,
                 role,

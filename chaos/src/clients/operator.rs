@@ -19,7 +19,7 @@ use ampora_raft::records::{Action, FileMeta, Pace, Target};
 use ampora_raft::selector::Selector;
 use tokio::sync::oneshot;
 
-use super::agent::BAD;
+use super::agent::BAD_MARKER;
 use super::reporter::CAPABILITY;
 use super::{AGENTS, Clients};
 use crate::handle::OperatorRequest;
@@ -30,7 +30,7 @@ use crate::rng::Rng;
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Number of attempts for a call.
-const TRIES: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 
 /// Number of registers for which operators compete.
 const REGISTERS: u64 = 2;
@@ -54,7 +54,7 @@ struct Operator {
 }
 
 /// Runs until the operator must stop.
-pub(super) async fn live(clients: Clients, number: u64, role: Role, rng: Rng) {
+pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
     let mut operator = Operator {
         clients,
         rng,
@@ -71,9 +71,9 @@ pub(super) async fn live(clients: Clients, number: u64, role: Role, rng: Rng) {
         tokio::time::sleep(pause).await;
         round += 1;
         match role {
-            Role::Configurations => operator.change(round).await,
+            Role::Configurations => operator.roll_out_new_version(round).await,
             Role::Dispatches => operator.instruct(round).await,
-            Role::Registers => operator.compete().await,
+            Role::Registers => operator.compare_and_set().await,
         }
     }
 }
@@ -101,7 +101,7 @@ impl Operator {
     }
 
     /// Sends a request to any node once.
-    async fn once(
+    async fn propose_once(
         &mut self,
         origin: &Origin,
         proposal: &Proposal,
@@ -112,14 +112,14 @@ impl Operator {
             proposal: Box::new(proposal.clone().by_operator("10.0.0.1".into())),
             answer,
         };
-        self.incoming(request)?;
+        self.send_to_any_node(request)?;
         match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
 
-    fn incoming(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
+    fn send_to_any_node(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
         let no_leader = ProposeError::NotLeader { hint: None };
         let handles = self.clients.handles.clone();
         let handle = self.rng.pick(&handles).ok_or(no_leader.clone())?;
@@ -132,8 +132,8 @@ impl Operator {
     /// Repeats a request with the same idempotency key until there is a response, for a limited number of attempts.
     async fn request(&mut self, proposal: Proposal) -> Option<Outcome> {
         let origin = self.origin();
-        for _ in 0..TRIES {
-            match self.once(&origin, &proposal).await {
+        for _ in 0..ATTEMPTS_MAX {
+            match self.propose_once(&origin, &proposal).await {
                 Ok(committed) => {
                     self.clients.oracle.acknowledged(committed.index);
                     self.note(format_args!(
@@ -151,7 +151,7 @@ impl Operator {
     }
 
     /// Creates a version that either works or fails everywhere, and assigns it to all agents.
-    async fn change(&mut self, round: u64) {
+    async fn roll_out_new_version(&mut self, round: u64) {
         let bad = self.rng.chance(300);
         let Some((version, _)) = self.create_version(round, bad).await else {
             return;
@@ -169,7 +169,7 @@ impl Operator {
     async fn create_version(&mut self, round: u64, bad: bool) -> Option<(u32, ConfigHash)> {
         let text = format!(
             "round: {round}\nwhat: {}\n",
-            if bad { BAD } else { "works" }
+            if bad { BAD_MARKER } else { "works" }
         );
         let size = text.len();
         let file = File {
@@ -180,7 +180,7 @@ impl Operator {
         let files = Files::new(vec![file]).ok()?;
         let digest = hash(&files);
         if bad {
-            self.clients.oracle.is_bad(digest);
+            self.clients.oracle.mark_as_bad(digest);
         }
         let stage = Proposal::StageBody(StageBody {
             hash: ConfigHash(digest),
@@ -188,7 +188,7 @@ impl Operator {
             parts: 1,
             bytes: encode_files(&files),
         });
-        self.step(stage).await?;
+        self.request_without_key(stage).await?;
         let configuration: Arc<str> = "edge".into();
         let version = Proposal::CreateVersion(CreateVersion {
             configuration: configuration.clone(),
@@ -211,14 +211,14 @@ impl Operator {
         Some((version.number, version.hash))
     }
 
-    /// Sends a proposal that needs no idempotency key, because it only prepares another one.
-    async fn step(&mut self, proposal: Proposal) -> Option<Outcome> {
+    /// Sends a proposal that needs no idempotency key, because it only prepares a later proposal.
+    async fn request_without_key(&mut self, proposal: Proposal) -> Option<Outcome> {
         let origin = Origin {
             idempotency: None,
             ..self.origin()
         };
-        for _ in 0..TRIES {
-            if let Ok(committed) = self.once(&origin, &proposal).await {
+        for _ in 0..ATTEMPTS_MAX {
+            if let Ok(committed) = self.propose_once(&origin, &proposal).await {
                 return Some(committed.outcome);
             }
             let pause = self.rng.millis(100, 800);
@@ -261,7 +261,7 @@ impl Operator {
     }
 
     /// Reads a register, and sets it if its revision has not changed.
-    async fn compete(&mut self) {
+    async fn compare_and_set(&mut self) {
         let register = self.rng.below(REGISTERS);
         let Some((revision, _)) = self.read(register).await else {
             return;
@@ -274,7 +274,8 @@ impl Operator {
     async fn read(&mut self, register: u64) -> Option<(u64, i32)> {
         let began_us = self.clients.trace.now_us();
         let (answer, answered) = oneshot::channel();
-        self.incoming(OperatorRequest::Read { answer }).ok()?;
+        self.send_to_any_node(OperatorRequest::Read { answer })
+            .ok()?;
         let read = tokio::time::timeout(TIMEOUT, answered).await;
         let view: Arc<View> = read.ok()?.ok()?.ok()?;
         let group = view.fleet.group(&register_name(register));

@@ -98,7 +98,7 @@ impl Reporter {
         }
     }
 
-    pub(super) fn everything(&mut self) -> Bytes {
+    pub(super) fn full_state(&mut self) -> Bytes {
         let description = wire::AgentDescription {
             identifying_attributes: vec![
                 text("service.name", "simulated"),
@@ -134,7 +134,7 @@ impl Reporter {
     }
 
     /// Reports a restart: first unhealthy, then healthy with a later start time.
-    pub(super) fn restarts(&mut self) -> Vec<Bytes> {
+    pub(super) fn restart(&mut self) -> Vec<Bytes> {
         self.started_ns += 1;
         self.healthy = true;
         vec![self.toggle_health(), self.toggle_health()]

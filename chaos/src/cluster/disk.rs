@@ -15,19 +15,19 @@ const ROWS_PERIOD: Duration = Duration::from_millis(100);
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
 pub(super) async fn flush(flushes: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
     loop {
-        let takes = if stalls.load(Ordering::Relaxed) {
+        let latency = if stalls.load(Ordering::Relaxed) {
             rng.millis(100, 900)
         } else if rng.chance(5) {
             rng.millis(20, 300)
         } else {
             rng.millis(1, 6)
         };
-        tokio::time::sleep(takes).await;
+        tokio::time::sleep(latency).await;
         flushes.take();
     }
 }
 
-/// Writes rows after the log. Never returns.
+/// Periodically writes the rows of applied entries. Never returns.
 pub(super) async fn write_rows(rows: Arc<Rows>) {
     loop {
         tokio::time::sleep(ROWS_PERIOD).await;

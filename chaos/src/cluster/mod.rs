@@ -10,4 +10,4 @@ mod sockets;
 mod watched;
 
 pub use membership::start_copy;
-pub use process::{Environment, live};
+pub use process::{Environment, run_node};

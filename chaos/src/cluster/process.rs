@@ -90,7 +90,7 @@ impl Timings for IgnoreTimings {
 }
 
 /// Runs the node until the task is dropped.
-pub async fn live(environment: Environment) {
+pub async fn run_node(environment: Environment) {
     let name = environment.handle.name();
     let trace = environment.trace.clone();
     if let Err(error) = Box::pin(run(environment)).await {
@@ -103,7 +103,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     let tasks = Tasks::new();
     let changes = Changes::new(node);
     membership::prepare_disk(&mut environment).await?;
-    let consensus = log(&mut environment, &changes, &tasks).await?;
+    let consensus = start_consensus(&mut environment, &changes, &tasks).await?;
     membership::spawn(&environment, &consensus, &tasks);
     let epoch = register(&consensus, node).await;
     if environment.begin == BootstrapMode::Rebuild {
@@ -115,8 +115,8 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     environment
         .trace
         .note(&environment.handle.name(), format_args!("is epoch {epoch}"));
-    let server = server(&environment, &consensus, changes, epoch)?;
-    duties(&server, &environment, &tasks);
+    let server = create_server(&environment, &consensus, changes, epoch)?;
+    spawn_duties(&server, &environment, &tasks);
     let (connections, mut accepted) = mpsc::channel::<NewConnection>(CALLS_MAX);
     environment.handle.with(|process| {
         process.server = Some(server.clone());
@@ -136,7 +136,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
 }
 
 /// Starts consensus on its store, with all tasks that it needs.
-async fn log(
+async fn start_consensus(
     environment: &mut Environment,
     changes: &Arc<Changes>,
     tasks: &Tasks,
@@ -146,7 +146,7 @@ async fn log(
     environment
         .handle
         .with(|process| process.inbox = Some(inbox));
-    let (log, rows) = store(environment, tasks)?;
+    let (log, rows) = open_store(environment, tasks)?;
     let config = ConsensusConfig {
         node,
         address: environment.handle.name(),
@@ -194,7 +194,10 @@ async fn log(
 }
 
 /// Opens the store on the simulated disk.
-fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
+fn open_store(
+    environment: &mut Environment,
+    tasks: &Tasks,
+) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
     let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
     let (flusher, flushes) = Flusher::manual(kv.clone());
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
@@ -217,7 +220,7 @@ fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, A
 }
 
 /// Starts the background tasks and duties that `ampora::node` starts in production.
-fn duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
+fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
     tasks.spawn(wall_time::drive(server.clone(), stop.clone()));
@@ -256,7 +259,7 @@ fn duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     ));
 }
 
-fn server(
+fn create_server(
     environment: &Environment,
     consensus: &Consensus,
     changes: Arc<Changes>,
@@ -292,12 +295,12 @@ fn entropy(rng: Rng) -> Entropy {
     Entropy::from_fn(move || rng.lock().number())
 }
 
-/// Registers the node until the fleet contains this incarnation. The first node also founds the fleet.
+/// Registers the node, retrying until it has a new epoch. The first node also founds the fleet.
 async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
-            let found = Proposal::Initialize { lineage: 1 };
-            drop(consensus.propose(origin::of_node(node), found).await);
+            let initialize = Proposal::Initialize { lineage: 1 };
+            drop(consensus.propose(origin::of_node(node), initialize).await);
         }
         let proposal = Proposal::RegisterNode(RegisterNode {
             node,

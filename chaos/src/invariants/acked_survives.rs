@@ -77,7 +77,7 @@ impl Check {
     pub(super) fn acknowledged(&mut self, trace: &Trace, handles: &[NodeHandle], index: u64) {
         let holders = handles
             .iter()
-            .filter(|handle| self.holds(handle, index))
+            .filter(|handle| self.has_entry_on_disk(handle, index))
             .count();
         if holders * 2 <= handles.len() {
             trace.violation(
@@ -90,7 +90,7 @@ impl Check {
         }
     }
 
-    fn holds(&mut self, handle: &NodeHandle, index: u64) -> bool {
+    fn has_entry_on_disk(&mut self, handle: &NodeHandle, index: u64) -> bool {
         let rows = handle.with(|process| process.rows.clone());
         let rows = rows.map_or(0, |rows| rows.durable_index());
         let seen = self.rows.entry(handle.node).or_default();

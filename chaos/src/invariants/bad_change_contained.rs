@@ -12,7 +12,7 @@ use super::Instruction;
 use crate::trace::Trace;
 
 /// Size of the first batch of slow start.
-const WINDOW: usize = 10;
+const FIRST_BATCH: usize = 10;
 
 /// Failing versions, and the agents that received them.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn is_bad(&mut self, hash: [u8; 32]) {
+    pub(super) fn mark_as_bad(&mut self, hash: [u8; 32]) {
         self.bad.insert(hash.to_vec());
     }
 
@@ -30,15 +30,15 @@ impl Check {
         &self.bad
     }
 
-    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, act: &Instruction) {
-        let Instruction::Offer(hash) = act else {
+    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
+        let Instruction::Offer(hash) = instruction else {
             return;
         };
         if !self.bad.contains(hash) || !self.reached.insert((hash.clone(), uid)) {
             return;
         }
         let reached = self.reached.iter().filter(|(bad, _)| bad == hash).count();
-        if reached > WINDOW {
+        if reached > FIRST_BATCH {
             trace.violation(
                 "bad_change_contained",
                 format_args!("{reached} agents received a version that fails everywhere"),

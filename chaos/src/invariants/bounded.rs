@@ -35,8 +35,8 @@ const TASKS_MAX: usize = 1_000;
 /// Unflushed batches of the store during the longest stall of the disk.
 const UNFLUSHED_MAX: usize = 2_000;
 
-/// Log entries: the limit of the log for entries found at the start and for new ones, and entries that arrive while a
-/// snapshot waits for a stalled disk.
+/// Log entries. The log's limit counts twice: for entries found at startup and for new entries. The rest allows for
+/// entries that arrive while a snapshot waits for a stalled disk.
 const ENTRIES_MAX: usize = 100 + 100 + 300;
 
 /// The sizes of all collections of a node.

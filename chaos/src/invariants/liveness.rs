@@ -47,19 +47,21 @@ pub fn first_problem(state: &ClusterState<'_>) -> Option<String> {
     let fleet = &views.max_by_key(|view| view.applied_index)?.fleet;
     let mut agents = state.agents.iter();
     agents
-        .find_map(|agent| of_agent(fleet, agent, state.bad))
-        .or_else(|| of_dispatches(fleet))
-        .or_else(|| of_changes(fleet))
-        .or_else(|| of_indices(state))
+        .find_map(|agent| agent_problem(fleet, agent, state.bad))
+        .or_else(|| unfinished_dispatch(fleet))
+        .or_else(|| unfinished_rollout(fleet))
+        .or_else(|| index_mismatch(state))
 }
 
-/// Checked last, because nodes always apply an entry at slightly different times.
-fn of_indices(state: &ClusterState<'_>) -> Option<String> {
+/// Reports nodes with different applied indices.
+///
+/// This is checked last, because nodes always apply an entry at slightly different times.
+fn index_mismatch(state: &ClusterState<'_>) -> Option<String> {
     let indices: BTreeSet<_> = state.views.iter().map(|(_, v)| v.applied_index).collect();
     (indices.len() > 1).then(|| format!("applied {indices:?}"))
 }
 
-fn of_agent(fleet: &Fleet, agent: &AgentState, bad: &BTreeSet<Vec<u8>>) -> Option<String> {
+fn agent_problem(fleet: &Fleet, agent: &AgentState, bad: &BTreeSet<Vec<u8>>) -> Option<String> {
     let uid = agent.uid;
     let Some(record) = fleet.agent_record(uid) else {
         return Some(format!("{uid} is not in the fleet"));
@@ -86,12 +88,12 @@ fn of_agent(fleet: &Fleet, agent: &AgentState, bad: &BTreeSet<Vec<u8>>) -> Optio
             agent.healthy
         ));
     }
-    runs_what_is_desired(fleet, record, agent, bad)
+    configuration_problem(fleet, record, agent, bad)
 }
 
 /// Checks that an agent runs the desired version. A version that failed on this agent is not offered again, so the
 /// agent may keep another one.
-fn runs_what_is_desired(
+fn configuration_problem(
     fleet: &Fleet,
     record: &AgentRecord,
     agent: &AgentState,
@@ -110,7 +112,7 @@ fn runs_what_is_desired(
     ))
 }
 
-fn of_dispatches(fleet: &Fleet) -> Option<String> {
+fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
     let mut dispatches = fleet.dispatches(None);
     let unfinished = dispatches.find(|dispatch| {
         dispatch.counts.queued + dispatch.counts.sent > 0
@@ -119,7 +121,7 @@ fn of_dispatches(fleet: &Fleet) -> Option<String> {
     unfinished.map(|dispatch| format!("dispatch {} is {:?}", dispatch.id, dispatch.counts))
 }
 
-fn of_changes(fleet: &Fleet) -> Option<String> {
+fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
     let (group, _, candidate) = fleet.running_rollouts().next()?;
     Some(format!(
         "the rollout of {} to {} is unfinished: {candidate:?}",

@@ -122,16 +122,18 @@ impl Oracle {
 
     /// Called when a node has sent bytes to an agent, while the agent's session is still current.
     pub fn written(&self, server: &AgentServer, uid: InstanceUid, bytes: &[u8]) {
-        let acts = acts(bytes);
-        if acts.is_empty() {
+        let instructions = instructions(bytes);
+        if instructions.is_empty() {
             return;
         }
         // the agent may have received another instance UID on this connection
         let uid = addressee(bytes).unwrap_or(uid);
         let node = server.proposer.node;
-        for act in acts {
-            self.trace
-                .note(&format!("n{node}"), format_args!("tells {uid} {act:?}"));
+        for instruction in instructions {
+            self.trace.note(
+                &format!("n{node}"),
+                format_args!("tells {uid} {instruction:?}"),
+            );
         }
         let handle = self.handles.iter().find(|handle| handle.node == node);
         let within_bound = handle.is_some_and(NodeHandle::is_within_bound);
@@ -139,16 +141,18 @@ impl Oracle {
         one_owner::acted(&self.trace, server, uid, &state.fleet, within_bound);
     }
 
-    /// Called when an agent has received a request.
-    pub fn received(&self, uid: InstanceUid, act: &Instruction) {
+    /// Called when an agent has received an instruction.
+    pub fn received(&self, uid: InstanceUid, instruction: &Instruction) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        state.terminal_once.received(&self.trace, uid, act);
-        state.bad_change_contained.received(&self.trace, uid, act);
+        state.terminal_once.received(&self.trace, uid, instruction);
+        state
+            .bad_change_contained
+            .received(&self.trace, uid, instruction);
     }
 
     /// Called before an operator changes which agents a staged rollout may reach.
-    pub fn bound_stage(&self, bounds: StageBounds) {
+    pub fn set_stage_bounds(&self, bounds: StageBounds) {
         self.state.lock().stage = Some(bounds);
     }
 
@@ -172,8 +176,8 @@ impl Oracle {
     }
 
     /// Marks a configuration as failing on every agent.
-    pub fn is_bad(&self, hash: [u8; 32]) {
-        self.state.lock().bad_change_contained.is_bad(hash);
+    pub fn mark_as_bad(&self, hash: [u8; 32]) {
+        self.state.lock().bad_change_contained.mark_as_bad(hash);
     }
 
     /// Called when the entry at this index is acknowledged to an operator.
@@ -203,8 +207,8 @@ impl Oracle {
         }
     }
 
-    /// Called in every step with the running nodes.
-    pub fn instant<'a>(&self, running: impl Iterator<Item = &'a NodeHandle>) {
+    /// Checks that at most one of the running nodes may act under the simulated lease. Called in every step.
+    pub fn check_lease_holders<'a>(&self, running: impl Iterator<Item = &'a NodeHandle>) {
         one_holder::inspect(
             &self.trace,
             running.filter(|handle| handle.is_within_bound()),
@@ -283,8 +287,8 @@ fn addressee(bytes: &[u8]) -> Option<InstanceUid> {
     InstanceUid::from_slice(&message.instance_uid).ok()
 }
 
-/// Returns the requests in a server message.
-pub fn acts(bytes: &[u8]) -> Vec<Instruction> {
+/// Returns the instructions in a server message.
+pub fn instructions(bytes: &[u8]) -> Vec<Instruction> {
     use ampora_proto::wire::ServerToAgent;
     use prost::Message;
     let Some(message) = bytes
@@ -294,12 +298,12 @@ pub fn acts(bytes: &[u8]) -> Vec<Instruction> {
         return Vec::new();
     };
     let offer = message.remote_config;
-    let mut acts: Vec<_> = offer
+    let mut instructions: Vec<_> = offer
         .map(|offer| Instruction::Offer(offer.config_hash.to_vec()))
         .into_iter()
         .collect();
-    acts.extend(message.command.map(|_| Instruction::Restart));
+    instructions.extend(message.command.map(|_| Instruction::Restart));
     let custom = message.custom_message;
-    acts.extend(custom.map(|custom| Instruction::Message(custom.data.to_vec())));
-    acts
+    instructions.extend(custom.map(|custom| Instruction::Message(custom.data.to_vec())));
+    instructions
 }

@@ -72,15 +72,15 @@ pub(super) fn acted(
         let why = format_args!("n{node} acts for {uid} past its lease");
         return trace.violation("one_owner", why);
     }
-    let known = server.consensus.view();
-    let session = known
+    let local_view = server.consensus.view();
+    let session = local_view
         .fleet
         .agent_record(uid)
-        .and_then(|record| known.fleet.valid_session(record));
-    let is_known = session.is_some_and(|session| {
+        .and_then(|record| local_view.fleet.valid_session(record));
+    let has_valid_session = session.is_some_and(|session| {
         (session.node, session.epoch, session.fence) == (node, epoch, fence)
     });
-    if !is_known {
+    if !has_valid_session {
         trace.violation(
             "one_owner",
             format_args!(
@@ -90,7 +90,7 @@ pub(super) fn acted(
     }
     let live = newest
         .node(node)
-        .is_some_and(|known| known.live && known.epoch == epoch);
+        .is_some_and(|record| record.live && record.epoch == epoch);
     if within_bound && !live {
         trace.violation(
             "one_owner",

@@ -62,44 +62,44 @@ impl Check {
             registers.entry(call.register).or_default().push(*call);
         }
         for calls in registers.values_mut() {
-            values(trace, calls);
-            predecessors(trace, calls);
-            in_time(trace, calls);
+            check_values(trace, calls);
+            check_predecessors(trace, calls);
+            check_real_time_order(trace, calls);
         }
     }
 }
 
-fn broken(trace: &Trace, why: &str, call: &Call, other: &Call) {
+fn report_violation(trace: &Trace, why: &str, call: &Call, other: &Call) {
     trace.violation(
         "reads_linearizable",
         format_args!("{why}: {call:?} and {other:?}"),
     );
 }
 
-fn values(trace: &Trace, calls: &[Call]) {
+fn check_values(trace: &Trace, calls: &[Call]) {
     let mut values: BTreeMap<u64, &Call> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.value.is_some()) {
-        let known = *values.entry(call.revision).or_insert(call);
-        if known.value != call.value {
-            broken(trace, "a revision with two values", known, call);
+        let first = *values.entry(call.revision).or_insert(call);
+        if first.value != call.value {
+            report_violation(trace, "a revision with two values", first, call);
         }
     }
 }
 
 /// Checks that no revision exists between the one that a write expected and the one that it created.
-fn predecessors(trace: &Trace, calls: &[Call]) {
+fn check_predecessors(trace: &Trace, calls: &[Call]) {
     let by_revision: BTreeMap<u64, &Call> = calls.iter().map(|c| (c.revision, c)).collect();
     for call in calls {
         let Op::Write { expected } = call.op else {
             continue;
         };
         if let Some((_, other)) = by_revision.range(expected + 1..call.revision).next_back() {
-            broken(trace, "a lost write", call, other);
+            report_violation(trace, "a lost write", call, other);
         }
     }
 }
 
-fn in_time(trace: &Trace, calls: &mut [Call]) {
+fn check_real_time_order(trace: &Trace, calls: &mut [Call]) {
     calls.sort_by_key(|call| call.began_us);
     let mut ended: Vec<&Call> = calls.iter().collect();
     ended.sort_by_key(|call| call.ended_us);
@@ -116,7 +116,7 @@ fn in_time(trace: &Trace, calls: &mut [Call]) {
         };
         let is_write = matches!(call.op, Op::Write { .. });
         if call.revision < before.revision || is_write && call.revision == before.revision {
-            broken(trace, "an outdated result", call, before);
+            report_violation(trace, "an outdated result", call, before);
         }
     }
 }

@@ -7,7 +7,9 @@ use ampora_raft::ids::NodeId;
 use crate::addresses::Addresses;
 use crate::trace::Trace;
 
-/// More than the length of a run and all random clock jumps together, which a majority of the clocks may share.
+/// Maximum plausible downtime.
+///
+/// It exceeds the length of a run plus all random clock jumps, because a majority of the clocks may jump alike.
 const DOWNTIME_MAX_MS: u64 = 24 * 3_600_000;
 
 /// `confirmed_kept`: a member never takes part in Raft with a log that lacks entries which it has confirmed.

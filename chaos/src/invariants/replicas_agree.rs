@@ -25,12 +25,12 @@ impl Check {
     pub(super) fn applied(&mut self, trace: &Trace, node: NodeId, change: &EntryChanges) -> u64 {
         let digest = digest(change);
         let index = change.state.index();
-        let (first, known) = *self.digests.entry(index).or_insert((node, digest));
-        if known != digest {
+        let (first_node, first_digest) = *self.digests.entry(index).or_insert((node, digest));
+        if first_digest != digest {
             trace.violation(
                 "replicas_agree",
                 format_args!(
-                    "entry {index} is {known:016x} on n{first} and {digest:016x} on n{node}"
+                    "entry {index} is {first_digest:016x} on n{first_node} and {digest:016x} on n{node}"
                 ),
             );
         }

@@ -21,12 +21,12 @@ pub(super) fn changed(changed: &RowChange<'_>) {
     else {
         return;
     };
-    if let (Some(was), Some(is)) = (round(before), round(after))
-        && is < was
+    if let (Some(previous), Some(current)) = (round(before), round(after))
+        && current < previous
     {
         changed.trace.violation(
             "reports_in_order",
-            format_args!("{} goes back from round {was} to {is}", after.uid),
+            format_args!("{} goes back from round {previous} to {current}", after.uid),
         );
     }
 }

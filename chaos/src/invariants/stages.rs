@@ -17,7 +17,7 @@ pub struct StageBounds {
     pub settled: [u8; 32],
     /// Agents below this number are in the stage.
     pub covered: usize,
-    /// During a pause, agents from this number on entered the stage after it began.
+    /// During a pause, the number of the first agent that entered the stage after the pause began.
     pub paused_from: Option<usize>,
 }
 

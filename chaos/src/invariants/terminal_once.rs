@@ -19,12 +19,12 @@ use crate::trace::Trace;
 #[derive(Debug, Default)]
 pub(super) struct Check {
     restarts_marked: BTreeMap<InstanceUid, u64>,
-    restarts_heard: BTreeMap<InstanceUid, u64>,
+    restarts_received: BTreeMap<InstanceUid, u64>,
     messages_marked: BTreeSet<(InstanceUid, Vec<u8>)>,
-    messages_heard: BTreeSet<(InstanceUid, Vec<u8>)>,
+    messages_received: BTreeSet<(InstanceUid, Vec<u8>)>,
 }
 
-fn is_end(state: &DeliveryState) -> bool {
+fn is_final(state: &DeliveryState) -> bool {
     match state {
         DeliveryState::Held | DeliveryState::Queued | DeliveryState::Sent => false,
         DeliveryState::Succeeded
@@ -43,11 +43,11 @@ impl Check {
             Some(Row::Delivery(before)) => Some(&before.state),
             Some(_) | None => None,
         };
-        let came_back = before.is_some_and(|before| {
-            is_end(before) && *before != after.state
+        let is_invalid_transition = before.is_some_and(|before| {
+            is_final(before) && *before != after.state
                 || *before == DeliveryState::Sent && after.state.is_pending()
         });
-        if came_back {
+        if is_invalid_transition {
             changed.trace.violation(
                 "terminal_once",
                 format_args!(
@@ -70,11 +70,11 @@ impl Check {
         }
     }
 
-    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, act: &Instruction) {
-        match act {
+    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
+        match instruction {
             Instruction::Offer(_) => {}
             Instruction::Restart => {
-                let received = self.restarts_heard.entry(uid).or_default();
+                let received = self.restarts_received.entry(uid).or_default();
                 *received += 1;
                 let marked = self.restarts_marked.get(&uid).copied().unwrap_or(0);
                 if *received > marked {
@@ -93,7 +93,7 @@ impl Check {
                         format_args!("{uid} received {text} before it was marked as sent"),
                     );
                 }
-                if !self.messages_heard.insert(key) {
+                if !self.messages_received.insert(key) {
                     trace.violation("terminal_once", format_args!("{uid} received {text} twice"));
                 }
             }

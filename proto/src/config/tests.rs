@@ -111,8 +111,8 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200), marked in any::<bool>()) {
-        let bytes = if marked { [MAGIC.as_slice(), &bytes].concat() } else { bytes };
+    fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200), magic in any::<bool>()) {
+        let bytes = if magic { [MAGIC.as_slice(), &bytes].concat() } else { bytes };
         if let Ok(files) = decode_files(Bytes::from(bytes.clone())) {
             prop_assert_eq!(encode_files(&files), bytes);
         }

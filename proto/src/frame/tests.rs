@@ -25,7 +25,7 @@ fn websocket(parts: &[&[u8]]) -> Result<Incoming, Box<Malformed>> {
 }
 
 /// Checks for an error with this reason and uid. The reply contains nothing but a `BadRequest` (C-086, C-291).
-fn check_refused(result: Result<Incoming, Box<Malformed>>, reason: MalformedReason, uid: &[u8]) {
+fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedReason, uid: &[u8]) {
     let refused = result.unwrap_err();
     assert_eq!(refused.reason, reason);
     let mut reply = refused.reply;
@@ -63,12 +63,12 @@ fn zero_padded_and_missing_headers_are_accepted() {
 #[test]
 fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
     let body = body(&heartbeat());
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x01], &body]),
         MalformedReason::UnknownHeader,
         UID.as_bytes(),
     );
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x81, 0x01], &body]),
         MalformedReason::UnknownHeader,
         UID.as_bytes(),
@@ -78,15 +78,15 @@ fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
 /// C-015, C-016.
 #[test]
 fn empty_messages_and_incomplete_headers_are_rejected() {
-    check_refused(websocket(&[]), MalformedReason::Empty, &[]);
-    check_refused(websocket(&[&[0x80]]), MalformedReason::Header, &[]);
-    check_refused(websocket(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
-    check_refused(
+    assert_rejected(websocket(&[]), MalformedReason::Empty, &[]);
+    assert_rejected(websocket(&[&[0x80]]), MalformedReason::Header, &[]);
+    assert_rejected(websocket(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
+    assert_rejected(
         websocket(&[&[0x80; 11], &[0x00]]),
         MalformedReason::Header,
         &[],
     );
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x80; 9], &[0x02]]),
         MalformedReason::Header,
         &[],
@@ -96,8 +96,8 @@ fn empty_messages_and_incomplete_headers_are_rejected() {
 /// C-014, C-061, C-062, C-063.
 #[test]
 fn a_uid_has_sixteen_bytes_and_is_not_zero() {
-    check_refused(websocket(&[&[0x00]]), MalformedReason::Uid, &[]);
-    check_refused(decode_http(Bytes::new()), MalformedReason::Uid, &[]);
+    assert_rejected(websocket(&[&[0x00]]), MalformedReason::Uid, &[]);
+    assert_rejected(decode_http(Bytes::new()), MalformedReason::Uid, &[]);
     for uid in [
         &[7; 15][..],
         &[7; 17],
@@ -108,7 +108,7 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
             instance_uid: Bytes::copy_from_slice(uid),
             ..heartbeat()
         };
-        check_refused(
+        assert_rejected(
             websocket(&[&[0x00], &body(&message)]),
             MalformedReason::Uid,
             uid,
@@ -118,7 +118,7 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
         instance_uid: Bytes::from(vec![7; 65]),
         ..heartbeat()
     };
-    check_refused(
+    assert_rejected(
         decode_http(Bytes::from(body(&huge))),
         MalformedReason::Uid,
         &[],
@@ -129,33 +129,33 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
 #[test]
 fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     let cut = [body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x00], &cut]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
     // health.last_error = 0xFF, which is not valid UTF-8.
     let text = [body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x00], &text]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
-    check_refused(
+    assert_rejected(
         websocket(&[&[0x00], &[0xFF; 40]]),
         MalformedReason::Protobuf,
         &[],
     );
     // Field 1 follows other fields of all wire types.
-    let late = [
+    let uid_last = [
         &[
             0x10, 0x05, 0x41, 1, 2, 3, 4, 5, 6, 7, 8, 0x45, 1, 2, 3, 4, 0x0A, 16,
         ][..],
         UID.as_bytes(),
         &[0x2A, 0x7F],
     ];
-    check_refused(
-        websocket(&[&[0x00], &late.concat()]),
+    assert_rejected(
+        websocket(&[&[0x00], &uid_last.concat()]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
@@ -188,7 +188,7 @@ fn messages_that_nest_too_deeply_are_rejected() {
     });
     let attribute = field(0x1A, field(0x0A, field(0x12, list)));
     for deep in [field(0x2A, tree), attribute] {
-        check_refused(
+        assert_rejected(
             websocket(&[&[0x00], &body(&heartbeat()), &deep]),
             MalformedReason::Protobuf,
             UID.as_bytes(),
@@ -224,16 +224,16 @@ fn unknown_fields_unknown_values_and_any_order_are_accepted() {
         Some(77)
     );
 
-    let twice = wire::AgentDescription {
+    let description = wire::AgentDescription {
         identifying_attributes: vec![wire::KeyValue::default()],
         ..Default::default()
     };
-    let half = wire::AgentToServer {
-        agent_description: Some(twice),
+    let partial = wire::AgentToServer {
+        agent_description: Some(description),
         ..Default::default()
     };
     let merged = decode_http(Bytes::from(
-        [body(&heartbeat()), body(&half), body(&half)].concat(),
+        [body(&heartbeat()), body(&partial), body(&partial)].concat(),
     ))
     .unwrap();
     assert_eq!(
@@ -305,7 +305,7 @@ fn an_empty_offer_is_explicit() {
 /// C-065.
 #[test]
 fn a_request_for_a_uid_is_recognized_among_other_flags() {
-    let flagged = |flags: u64| {
+    let requests_with = |flags: u64| {
         let message = wire::AgentToServer {
             flags,
             ..heartbeat()
@@ -314,7 +314,7 @@ fn a_request_for_a_uid_is_recognized_among_other_flags() {
             .unwrap()
             .requests_uid()
     };
-    assert_eq!([0, 1, 2, 3].map(flagged), [false, true, false, true]);
+    assert_eq!([0, 1, 2, 3].map(requests_with), [false, true, false, true]);
 }
 
 /// C-300, C-301.
@@ -335,19 +335,19 @@ fn the_retry_delay_under_overload_is_in_nanoseconds() {
 #[test]
 fn the_digest_depends_on_every_byte_and_the_length() {
     let base = vec![0_u8; 40];
-    let mut seen = vec![digest(&base)];
+    let mut digests = vec![digest(&base)];
     for at in 0..40 {
         for bit in 0..8 {
             let mut other = base.clone();
             other[at] ^= 1 << bit;
-            seen.push(digest(&other));
+            digests.push(digest(&other));
         }
     }
-    seen.extend((0..40).map(|length| digest(&base[..length])));
-    let count = seen.len();
-    seen.sort_unstable();
-    seen.dedup();
-    assert_eq!(seen.len(), count);
+    digests.extend((0..40).map(|length| digest(&base[..length])));
+    let count = digests.len();
+    digests.sort_unstable();
+    digests.dedup();
+    assert_eq!(digests.len(), count);
 }
 
 proptest! {

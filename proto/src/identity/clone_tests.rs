@@ -8,7 +8,7 @@ const HEARTBEAT_MS: u64 = 30_000;
 
 /// An agent that was started from an image.
 #[derive(Debug)]
-struct Replica {
+struct ClonedAgent {
     node: usize,
     connection: ConnectionKey,
     fingerprint: u64,
@@ -22,36 +22,36 @@ struct Site {
     holders: [Holder; 3],
     owner: Option<usize>,
     previous: Option<u64>,
-    replicas: Vec<Replica>,
+    agents: Vec<ClonedAgent>,
     suspicions: usize,
     now_ms: u64,
 }
 
 impl Site {
     fn start(&mut self, node: usize, connection: ConnectionKey, fingerprint: u64) {
-        self.replicas.push(Replica {
+        self.agents.push(ClonedAgent {
             node,
             connection,
             fingerprint,
             sequence: 0,
             has_own_uid: false,
         });
-        self.send(self.replicas.len() - 1, true);
+        self.send(self.agents.len() - 1, true);
     }
 
     fn send(&mut self, number: usize, is_described: bool) {
-        let replica = &mut self.replicas[number];
+        let agent = &mut self.agents[number];
         let sender = Sender {
-            connection: replica.connection,
-            fingerprint: is_described.then_some(replica.fingerprint),
-            sequence: replica.sequence,
+            connection: agent.connection,
+            fingerprint: is_described.then_some(agent.fingerprint),
+            sequence: agent.sequence,
             previous: self.previous,
         };
-        replica.sequence += 1;
-        let node = replica.node;
+        agent.sequence += 1;
+        let node = agent.node;
         let verdict = self.holders[node].message(sender, self.now_ms);
-        replica.has_own_uid = matches!(verdict, Verdict::NewUid { .. });
-        if replica.has_own_uid || verdict == Verdict::Bystander {
+        agent.has_own_uid = matches!(verdict, Verdict::NewUid { .. });
+        if agent.has_own_uid || verdict == Verdict::Bystander {
             return;
         }
         self.previous = Some(sender.sequence);
@@ -70,7 +70,7 @@ impl Site {
         for _ in 0..rounds {
             self.now_ms += HEARTBEAT_MS;
             for number in order {
-                if !self.replicas[*number].has_own_uid {
+                if !self.agents[*number].has_own_uid {
                     self.send(*number, false);
                 }
             }
@@ -78,7 +78,7 @@ impl Site {
         order
             .iter()
             .copied()
-            .filter(|number| !self.replicas[*number].has_own_uid)
+            .filter(|number| !self.agents[*number].has_own_uid)
             .collect()
     }
 }
@@ -91,13 +91,13 @@ proptest! {
     #[test]
     fn only_the_first_socket_keeps_the_uid(
         order in any_order(),
-        places in prop::collection::vec((0..3_usize, 0..3_u64), 8),
-        are_equal: bool,
+        starts in prop::collection::vec((0..3_usize, 0..3_u64), 8),
+        same_description: bool,
     ) {
         let mut site = Site::default();
-        for (key, (node, pause_s)) in (1..).zip(&places[..order.len()]) {
+        for (key, (node, pause_s)) in (1..).zip(&starts[..order.len()]) {
             site.now_ms += pause_s * 1_000;
-            site.start(*node, ConnectionKey(key), if are_equal { 0 } else { key });
+            site.start(*node, ConnectionKey(key), if same_description { 0 } else { key });
         }
         prop_assert_eq!(site.run(6, &order), [0]);
     }
@@ -138,8 +138,8 @@ fn a_process_that_completes_its_description_after_each_start_keeps_its_uid() {
     let mut site = Site::default();
     for run in 0..5 {
         site.start(0, POLLS, 1);
-        assert!(!site.replicas[run].has_own_uid);
-        site.replicas[run].fingerprint = 2;
+        assert!(!site.agents[run].has_own_uid);
+        site.agents[run].fingerprint = 2;
         site.send(run, true);
         assert_eq!(site.run(1, &[run]), [run]);
     }

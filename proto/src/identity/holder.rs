@@ -36,7 +36,7 @@ const REMEMBERED_MAX: usize = 128;
 const RECLAIMS_MAX: u8 = 3;
 /// After this many polls with a used sequence number, their senders are asked to describe themselves.
 const REUSED_POLLS_THRESHOLD: u8 = 4;
-/// After this many such polls, the senders are assumed to have equal descriptions.
+/// After this many polls with a used sequence number, the senders are assumed to have equal descriptions.
 const REUSED_REPORTED: u8 = 12;
 /// Repeated polls within this time count once, because one agent may be retrying.
 const RETRIES_MS: u64 = 5_000;
@@ -78,14 +78,14 @@ pub struct Sender {
     pub connection: ConnectionKey,
     /// The fingerprint of the description in the message, if there is one.
     pub fingerprint: Option<u64>,
-    /// Its sequence number.
+    /// The sequence number of the message.
     pub sequence: u64,
     /// The sequence number of the previous message that was served under the uid.
     pub previous: Option<u64>,
 }
 
 impl Sender {
-    /// A sender of which only the connection is known.
+    /// Creates a sender that is known only by its connection.
     pub fn on(connection: ConnectionKey) -> Self {
         Self {
             connection,
@@ -235,7 +235,7 @@ impl Holder {
         }
     }
 
-    /// Returns `true` if the holder took the uid back from another node lately.
+    /// Returns `true` if the holder took the uid back from another node recently.
     pub fn has_reclaimed(&self) -> bool {
         self.contest
             .as_ref()
@@ -275,7 +275,7 @@ impl Holder {
         }
     }
 
-    /// Returns the contest, and prolongs it.
+    /// Returns the contest, creating it if necessary, and sets the time of its last activity.
     fn contest(&mut self, now_ms: u64) -> &mut Contest {
         let contest = self.contest.get_or_insert_default();
         contest.at_ms = now_ms;

@@ -15,7 +15,7 @@ impl Session {
         self.drop_unassigned_pushes();
     }
 
-    /// Ends waiting pushes if no configuration is desired. They wait for an offer, and there will be none.
+    /// Ends waiting pushes if no configuration is desired. A push needs an offer, and none will be made.
     pub(super) fn drop_unassigned_pushes(&mut self) {
         if self.offers.desired().is_none()
             && let Some(instructions) = &mut self.instructions
@@ -94,8 +94,8 @@ impl Session {
 
     /// Ends the session on this node and all waiting instructions.
     ///
-    /// `moved` means that the agent connected to another node. This also happens when it restarts, so it confirms
-    /// restarts.
+    /// `moved` means that the agent connected to another node. A restarted agent may do so too, so a move confirms
+    /// the restarts that were written.
     pub fn abandon_instructions(&mut self, moved: bool) -> Vec<SessionEvent> {
         self.owned = false;
         self.attached &= !moved;

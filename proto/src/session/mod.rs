@@ -84,7 +84,7 @@ pub struct Session {
     /// The connection is open, and the agent has not sent a disconnect message on it.
     attached: bool,
     owned: bool,
-    /// The reply to the newest message carried an offer. If that message is repeated, the offer is too.
+    /// The reply to the newest message carried an offer. If the agent repeats that message, the offer is repeated too.
     reply_offered: bool,
     /// The full state was requested, and the request still has to be pushed.
     full_state_due: bool,

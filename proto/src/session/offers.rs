@@ -67,7 +67,7 @@ enum Recovery {
     /// The agent has been healthy since this time, in milliseconds.
     Since(u64),
     /// The retry was made.
-    Spent,
+    Retried,
 }
 
 /// A configuration hash as reported by an agent.
@@ -309,7 +309,7 @@ impl OfferState {
             return;
         }
         if let Some(failure) = &mut self.failure
-            && failure.recovery == Recovery::Spent
+            && failure.recovery == Recovery::Retried
         {
             failure.recovery = Recovery::Since(offered.at_ms);
         }
@@ -356,7 +356,7 @@ impl OfferState {
             Recovery::Since(at_ms) if is_last_status => {
                 Some(at_ms.saturating_add(RECOVERED_AFTER_MS))
             }
-            Recovery::Since(_) | Recovery::Awaited | Recovery::Spent => None,
+            Recovery::Since(_) | Recovery::Awaited | Recovery::Retried => None,
         }
     }
 
@@ -379,7 +379,7 @@ impl OfferState {
             .filter(|offered| offered.hash != hash || !offered.answered);
     }
 
-    /// Takes the hash to offer with the next message.
+    /// Returns the hash to offer with the next message, if an offer is due, and records the offer.
     pub(super) fn take(
         &mut self,
         now_ms: u64,
@@ -399,7 +399,7 @@ impl OfferState {
             && failure.hash == hash
             && matches!(failure.recovery, Recovery::Since(_))
         {
-            failure.recovery = Recovery::Spent;
+            failure.recovery = Recovery::Retried;
         }
         self.offered = Some(LastOffer {
             tries,
@@ -469,7 +469,7 @@ impl LastOffer {
     }
 }
 
-/// The delay after `tries` offers, from 1.
+/// The delay before the next offer after `tries` offers. The first offer counts as 1.
 fn retry_ms(tries: u8) -> u64 {
     let doublings = u32::from(tries.saturating_sub(1)).min(10);
     (OFFER_RETRY_FIRST_MS << doublings).min(OFFER_RETRY_MAX_MS)

@@ -35,7 +35,7 @@ pub struct MessageOutcome {
     pub events: Vec<SessionEvent>,
 }
 
-/// Something the session detected while it processed messages or timeouts.
+/// An event that the session detected while processing a message or a timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionEvent {
     /// The sequence number is not the successor of the previous one (C-094).

@@ -74,8 +74,10 @@ pub fn still_unhealthy(last_error: &str, status: &str) -> String {
 #[derive(Debug, Default)]
 pub(super) struct InstructionQueue {
     restarts: VecDeque<InstructionId>,
+    /// Restarts that were sent and await confirmation.
     restarted: Vec<RestartWatch>,
     pushes: Vec<InstructionId>,
+    /// Pushes that were sent and await a result.
     pushed: Vec<PushWatch>,
     messages: VecDeque<(InstructionId, wire::CustomMessage)>,
     /// Messages that were handed out, but are not confirmed as written.
@@ -127,7 +129,7 @@ impl InstructionQueue {
         });
     }
 
-    /// Events that were not fetched yet count as open, so that failed pushes cannot accumulate.
+    /// Queues a push. Events that were not fetched yet count towards the limit, so failed pushes cannot accumulate.
     pub(super) fn queue_push(&mut self, id: InstructionId) -> Result<(), InstructionError> {
         let open = self.pushes.len() + self.pushed.len() + self.events.len();
         if open >= OUTSTANDING_MAX {

@@ -56,18 +56,18 @@ pub(super) struct SequenceTracker {
     digest: u64,
     /// Data of the agent is missing, so its full state is needed.
     needed: bool,
-    asked_at_ms: u64,
+    requested_at_ms: u64,
     /// The current delay; 0 if no request is open.
     wait_ms: u64,
 }
 
 impl SequenceTracker {
-    pub(super) fn new(known: &StoredState) -> Self {
+    pub(super) fn new(stored: &StoredState) -> Self {
         Self {
-            last: known.last_sequence.filter(|_| known.known),
+            last: stored.last_sequence.filter(|_| stored.known),
             digest: 0,
-            needed: known.known && !known.has_description,
-            asked_at_ms: 0,
+            needed: stored.known && !stored.has_description,
+            requested_at_ms: 0,
             wait_ms: 0,
         }
     }
@@ -130,11 +130,11 @@ impl SequenceTracker {
         now_ms: u64,
         allowed: &mut dyn FnMut() -> bool,
     ) -> bool {
-        let waiting = now_ms < self.asked_at_ms.saturating_add(self.wait_ms);
+        let waiting = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
         if !self.needed || waiting && self.wait_ms != 0 || !allowed() {
             return false;
         }
-        self.asked_at_ms = now_ms;
+        self.requested_at_ms = now_ms;
         self.wait_ms = match self.wait_ms {
             0 => FULL_STATE_FIRST_MS,
             wait_ms => (wait_ms * 2).min(FULL_STATE_MAX_MS),

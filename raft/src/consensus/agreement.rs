@@ -20,7 +20,7 @@ type DigestAt = (u64, u128);
 #[derive(Debug)]
 pub(super) struct DigestComparison {
     digests: Mutex<Digests>,
-    /// The index at which they differed.
+    /// The log index at which the two states differed, if any.
     differs: watch::Sender<Option<u64>>,
 }
 
@@ -41,7 +41,7 @@ impl Default for DigestComparison {
 
 impl DigestComparison {
     /// Notes a digest computed by this node. Digests may complete out of order.
-    pub(super) fn computed(&self, digest: DigestAt) {
+    pub(super) fn record_own_digest(&self, digest: DigestAt) {
         self.compare(|digests| {
             if digests.own.is_none_or(|(index, _)| index < digest.0) {
                 digests.own = Some(digest);
@@ -55,17 +55,17 @@ impl DigestComparison {
     }
 
     /// Notes that the leader has another entry at an index that this node has committed.
-    pub(super) fn contradicted(&self, index: u64) {
+    pub(super) fn record_contradiction(&self, index: u64) {
         self.differs.send_replace(Some(index));
     }
 
     /// The last digest of this node.
-    pub(super) fn own(&self) -> Option<DigestAt> {
+    pub(super) fn own_digest(&self) -> Option<DigestAt> {
         self.digests.lock().own
     }
 
     /// Discards the digests, because a snapshot replaced the fleet.
-    pub(super) fn replaced(&self) {
+    pub(super) fn clear(&self) {
         *self.digests.lock() = Digests::default();
     }
 
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn digests_of_one_index_are_compared_in_any_order() {
         let agreement = DigestComparison::default();
-        agreement.computed((5, 1));
+        agreement.record_own_digest((5, 1));
         agreement.record_leader_digest((5, 1));
         agreement.record_leader_digest((6, 2));
         assert_eq!(
@@ -138,14 +138,14 @@ mod tests {
             None,
             "this node has no digest for this index"
         );
-        agreement.computed((6, 2));
+        agreement.record_own_digest((6, 2));
         assert_eq!(differs(&agreement), None);
-        agreement.computed((7, 3));
+        agreement.record_own_digest((7, 3));
         agreement.record_leader_digest((7, 4));
         assert_eq!(differs(&agreement), Some(7));
         let late = DigestComparison::default();
         late.record_leader_digest((7, 4));
-        late.computed((7, 3));
+        late.record_own_digest((7, 3));
         assert_eq!(differs(&late), Some(7));
     }
 
@@ -179,16 +179,16 @@ mod tests {
     #[test]
     fn an_older_digest_does_not_replace_a_newer_one() {
         let agreement = DigestComparison::default();
-        agreement.computed((7, 3));
-        agreement.computed((6, 9));
-        assert_eq!(agreement.own(), Some((7, 3)));
+        agreement.record_own_digest((7, 3));
+        agreement.record_own_digest((6, 9));
+        assert_eq!(agreement.own_digest(), Some((7, 3)));
     }
 
     #[test]
     fn a_snapshot_discards_earlier_digests() {
         let agreement = DigestComparison::default();
-        agreement.computed((5, 1));
-        agreement.replaced();
+        agreement.record_own_digest((5, 1));
+        agreement.clear();
         agreement.record_leader_digest((5, 2));
         assert_eq!(differs(&agreement), None);
     }

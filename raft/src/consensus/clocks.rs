@@ -1,4 +1,4 @@
-//! Determines wall time by the clocks of a majority of voters.
+//! Determines wall time from the clocks of a majority of voters.
 //!
 //! The clock of one node may be wrong by weeks. Deadlines must not depend on it, even if that node leads.
 
@@ -71,18 +71,18 @@ impl Consensus {
 /// Compares clocks. A voter that did not respond agrees with none of them.
 fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
-    let count_agreeing = |with: u64| {
+    let count_agreeing = |reference: u64| {
         clocks
             .iter()
-            .filter(|(_, clock)| is_near(*clock, with))
+            .filter(|(_, clock)| is_near(*clock, reference))
             .count()
     };
     let times = clocks.iter().map(|(_, clock)| *clock);
     let agreed_ms = times
         .filter(|clock| count_agreeing(*clock) > voters / 2)
         .min();
-    let ahead = |clock: u64, of: u64| {
-        let difference = i128::from(clock) - i128::from(of);
+    let lead_ms = |clock: u64, reference: u64| {
+        let difference = i128::from(clock) - i128::from(reference);
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
     let reference_ms = agreed_ms.unwrap_or(own_ms);
@@ -90,11 +90,11 @@ fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clock
     let is_disputed = count_agreeing(own_ms) < clocks.len();
     let wrong = clocks
         .iter()
-        .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |right| !is_near(*clock, right)));
+        .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
     ClockComparison {
-        correction_ms: agreed_ms.map(|agreed_ms| ahead(agreed_ms, own_ms)),
+        correction_ms: agreed_ms.map(|agreed_ms| lead_ms(agreed_ms, own_ms)),
         wrong: wrong
-            .map(|(node, clock)| (*node, ahead(*clock, reference_ms)))
+            .map(|(node, clock)| (*node, lead_ms(*clock, reference_ms)))
             .collect(),
     }
 }

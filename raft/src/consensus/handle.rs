@@ -46,11 +46,11 @@ pub struct ConsensusConfig {
     pub node: NodeId,
     /// The address for other nodes.
     pub address: String,
-    /// Any number. It randomizes election timeouts.
+    /// The seed that randomizes election timeouts.
     pub seed: u64,
     /// How much of the log to keep.
     pub log: LogLimits,
-    /// The way to start if the log is empty.
+    /// How the node starts if its log is empty.
     pub begin: BootstrapMode,
     /// `dispatch.ownership_ttl_seconds`: how long a node stays live without a renewal.
     pub liveness_ttl: Duration,
@@ -73,7 +73,7 @@ impl ConsensusConfig {
     }
 }
 
-/// The way a node with an empty log starts.
+/// How a node with an empty log starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BootstrapMode {
     /// Creates a cluster of one.
@@ -82,8 +82,8 @@ pub enum BootstrapMode {
     Join,
     /// Waits for the leader, and starts no election before [`Consensus::allow_elections`].
     ///
-    /// This applies until a member that discarded its log has received it again. Early entries may name it as the
-    /// only voter, so it would elect itself and continue from there as a second cluster.
+    /// A member that discarded its log uses this mode until it has received the log again. Early entries may name the
+    /// member as the only voter, so it would otherwise elect itself and continue as a second cluster.
     Rebuild,
 }
 
@@ -220,7 +220,7 @@ impl Consensus {
     /// Returns the current fleet time. It stands still while this node is not the leader.
     pub fn fleet_time_ms(&self) -> u64 {
         let applied_ms = self.view.load().fleet.meta().time_ms;
-        let (term, leads) = {
+        let (term, is_leader) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             (
@@ -229,7 +229,7 @@ impl Consensus {
             )
         };
         let mut stamper = self.stamper.lock();
-        if !leads {
+        if !is_leader {
             *stamper = None;
             return applied_ms;
         }
@@ -264,7 +264,7 @@ impl Consensus {
 
     /// Purges in small steps, so that other work on the log is not delayed.
     ///
-    /// Flushed rows already are a snapshot, so taking one costs at most a flush.
+    /// The flushed rows serve as the snapshot, so taking a snapshot costs at most a flush.
     async fn purge_surplus(&self) -> Result<(), Fatal<TypeConfig>> {
         if mutants::is_active(Mutant::LogKept) {
             return Ok(());
@@ -272,7 +272,7 @@ impl Consensus {
         let status = self.status();
         let mut purged = status.purged_index;
         for _ in 0..PURGE_STEPS {
-            let surplus = self.log_usage.lock().surplus(purged);
+            let surplus = self.log_usage.lock().next_purge_index(purged);
             let surplus = if mutants::is_active(Mutant::PurgeBeyondRows) {
                 // Simulates a snapshot that counts as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;

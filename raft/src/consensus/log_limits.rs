@@ -1,7 +1,7 @@
 //! Limits the size of the log.
 //!
 //! The log keeps the entries that slightly delayed peers still need. It is purged in small steps, because consensus
-//! waits for each of them.
+//! waits for each step.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ impl Default for LogLimits {
     }
 }
 
-/// The size of one purge step. It takes the store some milliseconds.
+/// The size of one purge step. The store needs a few milliseconds for a step.
 const STEP_BYTES: u64 = 4 * 1024 * 1024;
 const STEP_ENTRIES: u64 = 512;
 
@@ -36,8 +36,8 @@ struct LogPosition {
 
 /// Counts the entries that this process has applied.
 ///
-/// The sizes of entries from before the start are unknown. They only count as entries, and are purged first. The log
-/// therefore does not grow with repeated restarts.
+/// The sizes of entries from before the start are unknown. These entries count only toward the entry limit, and are
+/// purged first. The log therefore does not grow with repeated restarts.
 #[derive(Debug)]
 pub(super) struct LogUsage {
     limits: LogLimits,
@@ -59,7 +59,7 @@ impl LogUsage {
     }
 
     /// Counts an applied entry.
-    pub(super) fn applied(&mut self, index: u64, bytes: usize) {
+    pub(super) fn record_applied(&mut self, index: u64, bytes: usize) {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let before = LogPosition {
             index: index.saturating_sub(1),
@@ -79,7 +79,7 @@ impl LogUsage {
     }
 
     /// Returns the end of the next purge step if the log exceeds a limit.
-    pub(super) fn surplus(&mut self, purged: u64) -> Option<u64> {
+    pub(super) fn next_purge_index(&mut self, purged: u64) -> Option<u64> {
         while let Some(mark) = self.marks.front().filter(|mark| mark.index <= purged) {
             self.first = Some(*mark);
             self.marks.pop_front();
@@ -110,9 +110,9 @@ mod tests {
         });
         let mut purged = 0;
         for index in 1..=20_000 {
-            log_usage.applied(index, 100);
+            log_usage.record_applied(index, 100);
         }
-        while let Some(upto) = log_usage.surplus(purged) {
+        while let Some(upto) = log_usage.next_purge_index(purged) {
             assert!(upto > purged && upto - purged <= STEP_ENTRIES);
             purged = upto;
         }
@@ -127,10 +127,10 @@ mod tests {
             entries: u64::MAX,
         });
         for index in 1..=1_600 {
-            log_usage.applied(index, 256 * 1024);
+            log_usage.record_applied(index, 256 * 1024);
         }
         let mut purged = 0;
-        while let Some(upto) = log_usage.surplus(purged) {
+        while let Some(upto) = log_usage.next_purge_index(purged) {
             assert!(upto - purged <= 16);
             purged = upto;
         }
@@ -149,8 +149,8 @@ mod tests {
             });
             for _ in 0..600 {
                 last += 1;
-                log_usage.applied(last, 100);
-                while let Some(upto) = log_usage.surplus(purged) {
+                log_usage.record_applied(last, 100);
+                while let Some(upto) = log_usage.next_purge_index(purged) {
                     assert!(upto > purged && upto - purged <= STEP_ENTRIES);
                     purged = upto;
                 }
@@ -164,8 +164,8 @@ mod tests {
     fn a_log_within_its_limits_is_not_purged() {
         let mut log_usage = LogUsage::new(LogLimits::default());
         for index in 1..=100_000 {
-            log_usage.applied(index, 200);
+            log_usage.record_applied(index, 200);
         }
-        assert_eq!(log_usage.surplus(0), None);
+        assert_eq!(log_usage.next_purge_index(0), None);
     }
 }

@@ -46,7 +46,7 @@ pub struct StateMachine {
 }
 
 /// The assumed size of entries that have no proposal.
-const PLAIN_BYTES: usize = 256;
+const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
 /// Loads a fleet whose records share equal strings.
 fn load(
@@ -160,7 +160,7 @@ impl StateMachine {
         }
         if note.takes_digest {
             let (fleet, agreement) = (self.fleet.clone(), self.agreement.clone());
-            spawn_detached(move || agreement.computed((index, fleet.digest_now())));
+            spawn_detached(move || agreement.record_own_digest((index, fleet.digest_now())));
         }
     }
 
@@ -174,9 +174,9 @@ impl StateMachine {
                 intern_reports(entry, &mut self.interner);
                 entry_bytes(entry)
             }
-            EntryPayload::Blank | EntryPayload::Membership(_) => PLAIN_BYTES,
+            EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_WITHOUT_PROPOSAL_BYTES,
         };
-        self.log_usage.lock().applied(index, bytes);
+        self.log_usage.lock().record_applied(index, bytes);
         let (outcome, effects, dirty, puts) = match &entry.payload {
             EntryPayload::Blank => (Outcome::Done, Vec::new(), Vec::new(), Vec::new()),
             EntryPayload::Membership(membership) => {
@@ -277,7 +277,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.state = state;
         self.fleet = fleet;
         self.interner = interner;
-        self.agreement.replaced();
+        self.agreement.clear();
         self.publish_view(self.state.index());
         self.sink.replaced(self.state.index());
         tracing::info!(index = self.state.index(), "a snapshot was installed");

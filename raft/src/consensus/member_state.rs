@@ -71,14 +71,14 @@ impl Consensus {
     pub(super) fn member_state(&self, node: NodeId) -> MemberState {
         let (status, view) = (self.status(), self.view());
         let fleet = &view.fleet;
-        let matched = status.matched.iter().find(|(known, _)| *known == node);
+        let matched = status.matched.iter().find(|(member, _)| *member == node);
         // Confirmed entries that were never committed may have been removed from the log.
         let matched = matched.map_or(0, |(_, index)| (*index).min(status.committed_index));
         MemberState {
             has_leader: status.quorum,
             confirmed_index: fleet.confirmed(node).max(matched),
-            is_live: fleet.node(node).is_some_and(|known| known.live),
-            lease_ends_ms: fleet.liveness(node).map_or(0, |known| known.expires_ms),
+            is_live: fleet.node(node).is_some_and(|record| record.live),
+            lease_ends_ms: fleet.liveness(node).map_or(0, |lease| lease.expires_ms),
             wall_ms: self.clock.wall_ms(),
             address: fleet.peer(node).map(|peer| peer.address.clone()),
         }
@@ -103,7 +103,7 @@ impl Consensus {
                 confirmed: vec![(node, 0)],
                 ..NoteProgress::default()
             });
-            let outcome = self.lead(forget).await?;
+            let outcome = self.propose_as_leader(forget).await?;
             if outcome != Outcome::Done {
                 return Err(ProposeError::Unavailable(outcome.to_string()));
             }
@@ -126,7 +126,7 @@ fn can_commit_without(
         return Ok(());
     }
     let others = status.voters.iter().filter(|voter| **voter != node);
-    let live = others.filter(|voter| fleet.node(**voter).is_some_and(|known| known.live));
+    let live = others.filter(|voter| fleet.node(**voter).is_some_and(|record| record.live));
     let (live, voters) = (live.count(), status.voters.len());
     let needs = voters / 2 + 1;
     if live >= needs {

@@ -133,7 +133,7 @@ impl Consensus {
 
     async fn transfer(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
         let status = self.status();
-        let furthest = || {
+        let most_up_to_date = || {
             let others = status
                 .matched
                 .iter()
@@ -143,7 +143,7 @@ impl Consensus {
                 .max_by_key(|(node, index)| (*index, *node))
                 .map(|(node, _)| *node)
         };
-        let Some(to) = to.or_else(furthest) else {
+        let Some(to) = to.or_else(most_up_to_date) else {
             return Err(ProposeError::Unavailable(
                 "there is no other voter".to_owned(),
             ));

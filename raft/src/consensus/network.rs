@@ -30,10 +30,10 @@ use crate::rows::{Row, RowKey};
 /// The time limit for one part of a snapshot. After it, the whole snapshot is sent again.
 const PART_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The time limit for the last part, whose response is sent after the snapshot is installed.
+/// The extra time per row for the last part, whose response is sent after the snapshot is installed.
 ///
-/// Installing a row takes about a twentieth of [`INSTALL_PER_ROW`]. If the last part or its response is lost, the
-/// sender waits this long too.
+/// Installing a row takes about a twentieth of this time. If the last part or its response is lost, the sender waits
+/// for the whole time limit.
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(300);
 
@@ -70,11 +70,13 @@ impl Connection {
     async fn call(
         &self,
         request: Request,
-        within: Duration,
+        time_limit: Duration,
     ) -> Result<Response, RPCError<TypeConfig>> {
         // The limit applies even if the network waits longer.
-        let called = self.network.call(self.target, RaftRequest(request), within);
-        match tokio::time::timeout(within, called).await {
+        let called = self
+            .network
+            .call(self.target, RaftRequest(request), time_limit);
+        match tokio::time::timeout(time_limit, called).await {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) => Err(RPCError::Unreachable(Unreachable::new(&error))),
             Err(_elapsed) => {
@@ -89,12 +91,12 @@ impl Connection {
         part: SnapshotPart,
         install_timeout: Duration,
     ) -> Result<Response, StreamingError<TypeConfig>> {
-        let within = if part.is_last {
+        let time_limit = if part.is_last {
             install_timeout
         } else {
             PART_DEADLINE
         };
-        Ok(self.call(Request::Snapshot(part), within).await?)
+        Ok(self.call(Request::Snapshot(part), time_limit).await?)
     }
 
     async fn send_snapshot(
@@ -182,8 +184,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let within = option.soft_ttl().max(APPEND_MIN) + transfer_time(&rpc);
-        let reply = self.call(Request::Append(rpc), within).await?;
+        let time_limit = option.soft_ttl().max(APPEND_MIN) + transfer_time(&rpc);
+        let reply = self.call(Request::Append(rpc), time_limit).await?;
         if let Response::Append(response) = reply {
             return Ok(response);
         }
@@ -234,8 +236,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(request);
         let reply = self.call(request, option.soft_ttl()).await?;
-        if let Response::TransferLeader(taken) = reply {
-            return Ok(taken);
+        if let Response::TransferLeader(response) = reply {
+            return Ok(response);
         }
         Err(unexpected(&reply))
     }

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// undetected.
 const NOTE_PERIOD_MS: u64 = 10_000;
 
-/// How often to compute digests while no node starts. Each one reads the whole fleet on every node.
+/// How often to compute digests while no node starts. Each digest reads the whole fleet on every node.
 const DIGEST_PERIOD_MS: u64 = 300_000;
 
 /// The progress that the leader has already recorded.
@@ -31,7 +31,7 @@ struct RecordedProgress {
     /// When the last digest was requested, and which nodes and epochs were live then.
     digest_request: Option<(u64, Vec<(NodeId, Epoch)>)>,
     /// The index of the last recorded digest.
-    sent: u64,
+    digest_index: u64,
 }
 
 impl RecordedProgress {
@@ -43,29 +43,30 @@ impl RecordedProgress {
         fleet: &Fleet,
         own_digest: Option<(u64, u128)>,
     ) -> Option<NoteProgress> {
-        let passed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
-        let incarnations = fleet.nodes().filter(|node| node.live);
-        let incarnations: Vec<_> = incarnations.map(|node| (node.id, node.epoch)).collect();
-        let is_proposed = self
-            .digest_request
-            .as_ref()
-            .is_some_and(|(requested_ms, known)| {
-                *known == incarnations && !passed(*requested_ms, DIGEST_PERIOD_MS)
-            });
-        let takes_digest = !is_proposed && is_one_version(fleet);
-        let digest = own_digest.filter(|(index, _)| *index > self.sent);
+        let has_elapsed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
+        let live_epochs = fleet.nodes().filter(|node| node.live);
+        let live_epochs: Vec<_> = live_epochs.map(|node| (node.id, node.epoch)).collect();
+        let is_digest_current =
+            self.digest_request
+                .as_ref()
+                .is_some_and(|(requested_ms, requested_epochs)| {
+                    *requested_epochs == live_epochs
+                        && !has_elapsed(*requested_ms, DIGEST_PERIOD_MS)
+                });
+        let takes_digest = !is_digest_current && is_one_version(fleet);
+        let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
         let is_due = self
             .noted_ms
-            .is_none_or(|noted_ms| passed(noted_ms, NOTE_PERIOD_MS));
+            .is_none_or(|noted_ms| has_elapsed(noted_ms, NOTE_PERIOD_MS));
         if !is_due && !takes_digest && digest.is_none() {
             return None;
         }
         self.noted_ms = Some(now_ms);
         if takes_digest {
-            self.digest_request = Some((now_ms, incarnations));
+            self.digest_request = Some((now_ms, live_epochs));
         }
         if let Some((index, _)) = digest {
-            self.sent = index;
+            self.digest_index = index;
         }
         Some(NoteProgress {
             confirmed: confirmed(status),
@@ -115,11 +116,11 @@ impl Consensus {
             if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
                 continue;
             }
-            let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own());
+            let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own_digest());
             let Some(note) = recorded.next(now_ms, &status, &view.fleet, own_digest) else {
                 continue;
             };
-            match self.lead(Proposal::NoteProgress(note)).await {
+            match self.propose_as_leader(Proposal::NoteProgress(note)).await {
                 Ok(Outcome::Done) => {}
                 Ok(outcome) => tracing::warn!(%outcome, "the progress of members was not recorded"),
                 Err(error) => {

@@ -38,7 +38,7 @@ impl AppliedState {
         }
     }
 
-    /// The term that precedes the first one of such a cluster.
+    /// The term of the state that [`Self::founded`] creates. The first election has a higher term.
     pub const TERM: u64 = 1;
 
     /// The voters after the last applied entry.

@@ -27,20 +27,21 @@ const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(1);
 /// How long to retry on a leader that has no lease yet, or has not noticed its election.
 const LEASE_DEADLINE: Duration = Duration::from_secs(2);
 
-/// How long a proposal waits for a leader: an election and the first entry of the new leader.
+/// How long a proposal waits for a leader. This covers an election and the new leader's first entry.
 const ELECTION_DEADLINE_MS: u64 = 4_000;
 
 /// The first delay between attempts. It doubles up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_LAST: Duration = Duration::from_millis(200);
 
-/// The backlog of rows above which a node proposes no bursts of reports.
+/// The backlog of rows, in percent, above which a node proposes no bursts of reports.
 const BEHIND_PERCENT: usize = 12;
 
-/// The backlog of rows above which the leader refuses batches of reports. The rest is kept for leases and operators.
+/// The backlog of rows, in percent, above which the leader refuses batches of reports. The remaining capacity is kept
+/// for leases and operators.
 const REPORTS_PERCENT_MAX: usize = 50;
 
-/// Whether a proposal consists mostly of agents' reports. Their node retries them, so they can wait.
+/// Returns `true` if a proposal consists mostly of agents' reports. The sending node retries them, so they can wait.
 fn is_deferrable(proposal: &Proposal) -> bool {
     let Proposal::NodeBatch(batch) = proposal else {
         return false;
@@ -81,7 +82,7 @@ impl Consensus {
             pause = (pause * 2).min(RETRY_LAST);
         };
         if let Ok(committed) = &written {
-            self.applied(committed.index).await;
+            self.wait_applied(committed.index).await;
         }
         let took_ms = self.clock.boot_ms().saturating_sub(began_ms);
         self.timings.proposed(Duration::from_millis(took_ms));
@@ -214,8 +215,8 @@ impl Consensus {
                 )) => return Err(ProposeError::OutcomeUnknown),
                 Err(RaftError::Fatal(_)) => return Err(ProposeError::Stopped),
             };
-            let own = self.raft.metrics().borrow_watched().id;
-            let other_leader = forward.leader_id.filter(|leader| *leader != own);
+            let own_id = self.raft.metrics().borrow_watched().id;
+            let other_leader = forward.leader_id.filter(|leader| *leader != own_id);
             // Without a lease or during a transfer of leadership, this node may become the leader in a moment.
             let is_transient = forward.reason != ForwardReason::NotLeader && other_leader.is_none();
             if !is_transient || waited >= LEASE_DEADLINE {
@@ -232,7 +233,7 @@ impl Consensus {
     /// Waits until this node has applied `index`, so that later reads on it include the change.
     ///
     /// If the node is too far behind, this returns after a time limit.
-    pub(super) async fn applied(&self, index: u64) {
+    pub(super) async fn wait_applied(&self, index: u64) {
         let caught_up = async {
             let mut metrics = self.raft.metrics();
             while self.view.load().applied_index < index {

@@ -28,7 +28,7 @@ impl Consensus {
             return Ok(self.view.load().applied_index);
         }
         let index = self.committed_index().await?;
-        self.applied(index).await;
+        self.wait_applied(index).await;
         if self.view.load().applied_index < index {
             return Err(ProposeError::Unavailable(
                 "this node has not caught up with the committed entries".to_owned(),
@@ -107,9 +107,9 @@ impl Consensus {
         .await?
     }
 
-    /// Reads the audit records with these numbers. Returns one result for each, in order.
+    /// Reads the audit records with these numbers. Returns one result per number, in order.
     ///
-    /// A result is `None` if there is no such record. An unreadable record is an error of its own.
+    /// A result is `None` if there is no such record. An unreadable record fails only its own result.
     pub async fn read_audit(
         &self,
         numbers: RangeInclusive<u64>,

@@ -37,11 +37,11 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(5);
 pub(super) struct Renewals {
     node: NodeId,
     ttl_ms: u64,
-    waiting: Mutex<Vec<PendingRenewals>>,
+    waiting: Mutex<Vec<PendingRenewal>>,
 }
 
 #[derive(Debug)]
-struct PendingRenewals {
+struct PendingRenewal {
     node: NodeId,
     epoch: Epoch,
     reply: oneshot::Sender<Result<bool, ProposeError>>,
@@ -64,7 +64,7 @@ impl Renewals {
             if waiting.len() >= WAITING_MAX {
                 return Err(ProposeError::Overloaded);
             }
-            waiting.push(PendingRenewals { node, epoch, reply });
+            waiting.push(PendingRenewal { node, epoch, reply });
         }
         match tokio::time::timeout(RENEW_DEADLINE, renewed).await {
             Ok(Ok(renewed)) => renewed,
@@ -72,8 +72,8 @@ impl Renewals {
         }
     }
 
-    /// Takes the waiting renewals. If a node has two epochs, the older one is informed that it is over.
-    fn take_newest(&self) -> Vec<PendingRenewals> {
+    /// Takes the waiting renewals. If a node has several epochs, renewals of the older ones get `false`.
+    fn take_newest(&self) -> Vec<PendingRenewal> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
         for renewal in &waiting {
@@ -81,7 +81,7 @@ impl Renewals {
             *epoch = renewal.epoch.max(*epoch);
         }
         let is_newest =
-            |renewal: &PendingRenewals| newest.get(&renewal.node) == Some(&renewal.epoch);
+            |renewal: &PendingRenewal| newest.get(&renewal.node) == Some(&renewal.epoch);
         let (newest, older): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_newest);
         for renewal in older {
             drop(renewal.reply.send(Ok(false)));
@@ -137,7 +137,7 @@ impl Consensus {
             }
             if started_term != Some(status.term) {
                 let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
-                if self.has_peers() && self.lead(start).await.is_err() {
+                if self.has_peers() && self.propose_as_leader(start).await.is_err() {
                     continue;
                 }
                 started_term = Some(status.term);
@@ -172,7 +172,7 @@ impl Consensus {
             ttl_ms: self.renewals.ttl_ms,
             renewals,
         };
-        let outcome = self.lead(proposal).await;
+        let outcome = self.propose_as_leader(proposal).await;
         for renewal in waiting {
             let result = match &outcome {
                 Ok(Outcome::Ticked { fenced }) => Ok(!fenced.contains(&renewal.node)),
@@ -184,7 +184,10 @@ impl Consensus {
     }
 
     /// Makes a proposal on behalf of this leader.
-    pub(super) async fn lead(&self, proposal: Proposal) -> Result<Outcome, ProposeError> {
+    pub(super) async fn propose_as_leader(
+        &self,
+        proposal: Proposal,
+    ) -> Result<Outcome, ProposeError> {
         let origin = Origin {
             actor: format!("node:{}", self.renewals.node.0).into(),
             request_id: "".into(),

@@ -29,8 +29,8 @@ pub(super) struct IncomingSnapshot {
 }
 
 impl IncomingSnapshot {
-    /// Adds the next part. Returns the rows after the last one.
-    fn take(
+    /// Adds the next part. Returns all rows once the last part has arrived.
+    fn add_part(
         &mut self,
         from: NodeId,
         mut part: SnapshotPart,
@@ -80,8 +80,8 @@ impl Consensus {
     async fn handle_request(&self, from: NodeId, request: Request) -> Response {
         match request {
             Request::Append(append) => {
-                if let Some(index) = self.contradicted(&append) {
-                    self.agreement.contradicted(index);
+                if let Some(index) = self.find_contradiction(&append) {
+                    self.agreement.record_contradiction(index);
                     return Response::Refused("this node has committed other entries".into());
                 }
                 let response = self.raft.append_entries(append).await;
@@ -114,7 +114,7 @@ impl Consensus {
         }
     }
 
-    fn contradicted(&self, append: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    fn find_contradiction(&self, append: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         contradiction(append, metrics.local_committed.as_ref())
@@ -122,7 +122,7 @@ impl Consensus {
 
     async fn snapshot_part(&self, from: NodeId, part: SnapshotPart) -> Response {
         let (vote, meta) = (part.vote, part.meta.clone());
-        let assembled = self.incoming.lock().take(from, part);
+        let assembled = self.incoming.lock().add_part(from, part);
         let rows = match assembled {
             Ok(Some(rows)) => rows,
             Ok(None) => return Response::SnapshotPart,

@@ -12,7 +12,8 @@ use super::wire::{Progress, RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::MEMBERS_LEVEL;
 use crate::ids::NodeId;
 
-/// The quorum counts as lost after this long without contact: with the leader or, on the leader, with a majority.
+/// How long a follower may be without contact with the leader, or the leader with a majority, before the quorum
+/// counts as lost.
 pub const CONTACT_MAX_MS: u64 = 2_000;
 
 /// The state of the log on this node.
@@ -76,7 +77,7 @@ impl Consensus {
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: membership.learner_ids().map(NodeId).collect(),
             quorum: metrics.current_leader.is_some()
-                && contact_ms.is_some_and(|passed_ms| passed_ms <= CONTACT_MAX_MS),
+                && contact_ms.is_some_and(|elapsed_ms| elapsed_ms <= CONTACT_MAX_MS),
             leader_contact_ms: contact_ms,
             matched,
         }
@@ -125,16 +126,16 @@ impl Consensus {
     fn ms_since_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
         let now_ms = self.clock.boot_ms();
         if metrics.current_leader == Some(metrics.id) {
-            let passed = if metrics.membership_config.voter_ids().eq([metrics.id]) {
+            let elapsed = if metrics.membership_config.voter_ids().eq([metrics.id]) {
                 Some(Duration::ZERO)
             } else {
                 metrics.last_quorum_acked.map(|acked| acked.elapsed())
             };
-            // This is unknown at first after a change of voters. The last contact is kept, also for when this node
-            // stops leading.
-            if let Some(passed) = passed {
-                let passed_ms = u64::try_from(passed.as_millis()).unwrap_or(u64::MAX);
-                let acked_ms = now_ms.saturating_sub(passed_ms).max(1);
+            // Right after a change of voters, openraft does not know this time. The last contact is therefore stored,
+            // and stays valid when this node stops leading.
+            if let Some(elapsed) = elapsed {
+                let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+                let acked_ms = now_ms.saturating_sub(elapsed_ms).max(1);
                 self.contact_ms.fetch_max(acked_ms, Ordering::Relaxed);
             }
         }

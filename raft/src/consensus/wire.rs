@@ -23,7 +23,7 @@ use crate::rows::{Row, RowKey};
 /// The target size of one part of a snapshot, as estimated by [`row_bytes`].
 pub(super) const PART_BYTES: usize = 2 * 1024 * 1024;
 
-/// The maximum size of an encoded message: the entries of one read of the log, with overhead.
+/// The maximum size of an encoded message: the largest batch of entries read from the log, plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// The maximum size of rows other than bodies.

@@ -142,7 +142,7 @@ impl Fleet {
             }
             Proposal::DeleteJoinToken { id } => self.delete_join_token(cx, id),
             Proposal::NoteSilence(notes) => self.note_silence(cx, notes),
-            Proposal::StartRollout(given) => self.start_requested_rollout(cx, given),
+            Proposal::StartRollout(start) => self.start_requested_rollout(cx, start),
             Proposal::ChangeRegion(change) => self.change_region(cx, change),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
             Proposal::SteerRollout { rollout, to } => self.steer_locally(cx, *rollout, *to),
@@ -163,7 +163,7 @@ impl Fleet {
             ProposerKind::System => return Err(Rejection::NotForOperators),
         }
         let outcome = self.perform(cx, proposal)?;
-        self.record(cx);
+        self.append_audit_record(cx);
         Ok(outcome)
     }
 

@@ -1,4 +1,4 @@
-//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of a token are one row, which ends with the token.
+//! `ChangeBrowserSessions`: signs browsers in and out. A token's sessions are one row, removed with the token.
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
-use super::expand_dispatch::touched;
+use super::expand_dispatch::deliveries_outcome;
 use super::limits::DELIVERIES_STEP;
 use super::mark_deliveries::finished;
 use crate::ids::DispatchId;
@@ -43,6 +43,6 @@ impl Fleet {
         if expanding {
             self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
         }
-        Ok(touched(queued.len(), more))
+        Ok(deliveries_outcome(queued.len(), more))
     }
 }

@@ -111,15 +111,15 @@ impl Regions {
                 let invitation = self
                     .invitations
                     .get_mut(name)
-                    .filter(|known| known.hash == *hash);
+                    .filter(|stored| stored.hash == *hash);
                 accept(cx, name, invitation.ok_or_else(uninvited)?, roster)?;
             }
             RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(uninvited)?),
             RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
             RegionStep::Add(region) => {
                 let mut added = self.added.iter();
-                let taken = added.find(|(other, known)| {
-                    *other == name || known.roster.lineage == region.roster.lineage
+                let taken = added.find(|(other, stored)| {
+                    *other == name || stored.roster.lineage == region.roster.lineage
                 });
                 if let Some((taken, _)) = taken {
                     return Err(RegionRejection::NameTaken(Arc::clone(taken)).into());
@@ -138,11 +138,11 @@ impl Regions {
                 );
             }
             RegionStep::UpdateInvited(roster) => {
-                let known = self
+                let stored = self
                     .invitations
                     .get_mut(name)
-                    .and_then(|known| known.roster.as_mut());
-                update(known.ok_or_else(uninvited)?, roster);
+                    .and_then(|stored| stored.roster.as_mut());
+                update(stored.ok_or_else(uninvited)?, roster);
             }
             RegionStep::SendVersion(configuration, version) => {
                 self.added.get(name).ok_or_else(unknown)?;
@@ -168,7 +168,7 @@ impl Regions {
         }
     }
 
-    /// Gives this cluster its name, or checks it. No other cluster may have the same one.
+    /// Sets the name of this cluster, or checks that it matches `wanted`. No connected cluster may have the same name.
     fn settle_name(&mut self, wanted: Option<&Arc<str>>) -> Result<(), RegionRejection> {
         let Some(name) = self.name.as_ref().or(wanted).cloned() else {
             return Ok(());
@@ -196,8 +196,8 @@ fn accept(
     let is_expired = invitation.expires_ms <= cx.deadline_ms;
     match &invitation.roster {
         // The first answer may have been lost.
-        Some(known)
-            if !is_expired && (known.lineage, &known.keys) == (roster.lineage, &roster.keys) =>
+        Some(stored)
+            if !is_expired && (stored.lineage, &stored.keys) == (roster.lineage, &roster.keys) =>
         {
             Ok(())
         }
@@ -212,9 +212,9 @@ fn accept(
     }
 }
 
-fn update(known: &mut Roster, reported: &Roster) {
-    if reported.supersedes(known) {
-        known.clone_from(reported);
+fn update(stored: &mut Roster, reported: &Roster) {
+    if reported.supersedes(stored) {
+        stored.clone_from(reported);
     }
 }
 

@@ -20,7 +20,7 @@ impl Fleet {
 
     /// Returns `true` if the node is shutting down.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.liveness(node).is_some_and(|known| known.draining)
+        self.liveness(node).is_some_and(|stored| stored.draining)
     }
 
     /// All leases that are held, or were not acquired again since their holder failed. Sorted by name.
@@ -99,17 +99,17 @@ impl Fleet {
 
     /// Renews the liveness of a registered node for one period, or until the next `Tick`.
     pub(super) fn renew_liveness(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        let Some(known) = self.liveness(node).map(|known| **known) else {
+        let Some(stored) = self.liveness(node).map(|stored| **stored) else {
             return;
         };
-        if known.ttl_ms == 0 {
+        if stored.ttl_ms == 0 {
             self.liveness.remove_cow(&node);
             cx.dirty(RowKey::Liveness(node));
             return;
         }
         let renewed = Liveness {
-            ttl_ms: known.ttl_ms,
-            expires_ms: cx.time_ms.saturating_add(known.ttl_ms),
+            ttl_ms: stored.ttl_ms,
+            expires_ms: cx.time_ms.saturating_add(stored.ttl_ms),
             ..Liveness::UNSEEN
         };
         self.put_liveness(cx, node, renewed);
@@ -214,7 +214,7 @@ impl Fleet {
     }
 
     /// Returns the node if it is live in this epoch.
-    pub(super) fn live(&self, node: NodeId, epoch: Epoch) -> Option<&Arc<Node>> {
+    pub(super) fn live_node(&self, node: NodeId, epoch: Epoch) -> Option<&Arc<Node>> {
         self.nodes
             .get(&node)
             .filter(|node| node.live && node.epoch == epoch)
@@ -303,12 +303,12 @@ impl Fleet {
                 self.member_notes.insert_cow(*node, note).is_some()
             }
             (RowKey::ClusterHead, Row::ClusterHead(head)) => {
-                let known = std::mem::replace(&mut self.head, head);
-                *known != ClusterHead::default()
+                let stored = std::mem::replace(&mut self.head, head);
+                *stored != ClusterHead::default()
             }
             (RowKey::LogProgress, Row::LogProgress(progress)) => {
-                let known = std::mem::replace(&mut self.log_progress, progress);
-                *known != LogProgress::default()
+                let stored = std::mem::replace(&mut self.log_progress, progress);
+                *stored != LogProgress::default()
             }
             (_, _) => return None,
         })

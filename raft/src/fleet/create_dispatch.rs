@@ -29,7 +29,7 @@ impl Fleet {
         check_action(&proposal.action)?;
         self.check_target(proposal)?;
         self.check_capacity()?;
-        self.retire(cx);
+        self.retire_oldest_dispatches(cx);
         let meta = self.meta_mut();
         meta.dispatch = meta.dispatch.saturating_add(1);
         let id = DispatchId(meta.dispatch);

@@ -51,7 +51,7 @@ impl Fleet {
             check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
             check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
         }
-        if !fits(&token.labels) {
+        if !labels_fit(&token.labels) {
             return Err(Rejection::TooLarge("labels of a token".into()));
         }
         let orphaned = self.enrolled_len(&token.id) > 0;
@@ -73,7 +73,7 @@ impl Fleet {
 }
 
 /// Returns `true` if the labels fit into an agent record.
-pub(super) fn fits(labels: &[(Arc<str>, Arc<str>)]) -> bool {
+pub(super) fn labels_fit(labels: &[(Arc<str>, Arc<str>)]) -> bool {
     let bytes = labels.iter().map(|(key, value)| key.len() + value.len());
     labels.len() <= SERVER_LABELS_MAX && bytes.sum::<usize>() <= SERVER_LABELS_BYTES_MAX
 }

@@ -1,7 +1,7 @@
 //! `CreateVersion`: creates an immutable version from an uploaded body.
 //!
 //! If the newest version has the same content, it is returned. Content that equals an older version creates a new
-//! one, so that operators can roll back by deploying an earlier file.
+//! version, so that operators can roll back by deploying an earlier file.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ impl Fleet {
         newest: u32,
         proposal: &CreateVersion,
     ) -> Result<Outcome, Rejection> {
-        let known = self.configurations.get(&proposal.configuration);
-        let current = known.map_or(0, |known| known.newest);
+        let stored = self.configurations.get(&proposal.configuration);
+        let current = stored.map_or(0, |stored| stored.newest);
         if current != newest {
             return Err(Rejection::RevisionMismatch {
                 current: current.into(),
@@ -42,9 +42,9 @@ impl Fleet {
         proposal: &CreateVersion,
     ) -> Result<Outcome, Rejection> {
         check_limits(proposal)?;
-        let known = self.configurations.get(&proposal.configuration).cloned();
-        if let Some(known) = &known
-            && let Some(version) = newest(known).filter(|newest| newest.hash == proposal.hash)
+        let stored = self.configurations.get(&proposal.configuration).cloned();
+        if let Some(stored) = &stored
+            && let Some(version) = newest(stored).filter(|newest| newest.hash == proposal.hash)
         {
             return Ok(Outcome::Version {
                 version: Arc::clone(version),
@@ -55,8 +55,8 @@ impl Fleet {
             Some(body) if body.is_whole() => (**body).clone(),
             Some(_) | None => return Err(Rejection::BodyIncomplete(proposal.hash)),
         };
-        let mut configuration = match known {
-            Some(known) => Arc::unwrap_or_clone(known),
+        let mut configuration = match stored {
+            Some(stored) => Arc::unwrap_or_clone(stored),
             None if self.configurations.len() >= CONFIGURATIONS_MAX => {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }

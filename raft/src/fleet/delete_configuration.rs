@@ -16,8 +16,8 @@ impl Fleet {
         cx: &mut Context<'_>,
         name: &Arc<str>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.configurations.get(name).cloned();
-        let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let stored = self.configurations.get(name).cloned();
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         if let Some(group) = self.first_group_using(name) {
             return Err(Rejection::ConfigurationInUse {
                 configuration: Arc::clone(name),
@@ -25,12 +25,12 @@ impl Fleet {
             });
         }
         let before = Json::object([
-            ("newest", Json::from(known.newest)),
-            ("versions", Json::from(known.versions.len() as u64)),
+            ("newest", Json::from(stored.newest)),
+            ("versions", Json::from(stored.versions.len() as u64)),
         ]);
         cx.audit("configuration.delete", name, before, Json::Null);
         let mut count = 0_usize;
-        for version in &known.versions {
+        for version in &stored.versions {
             // One more row is needed for the configuration itself.
             if cx.rows_left() <= BODY_ROWS {
                 break;
@@ -38,9 +38,9 @@ impl Fleet {
             self.release_body(cx, version.hash);
             count += 1;
         }
-        let more = count < known.versions.len();
+        let more = count < stored.versions.len();
         if more {
-            let mut remaining = Arc::unwrap_or_clone(known);
+            let mut remaining = Arc::unwrap_or_clone(stored);
             remaining.versions.drain(..count);
             self.put_configuration(cx, remaining);
         } else {

@@ -85,7 +85,7 @@ impl Fleet {
     }
 
     /// Removes the token that a node created for its own `admin.token`.
-    pub(super) fn end_node_token(&mut self, cx: &mut Context<'_>, node: NodeId) {
+    pub(super) fn remove_node_token(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if let Some(token) = self.tokens.get(&Token::id_of_node(node)).cloned() {
             self.remove_token(cx, &token);
         }
@@ -93,10 +93,10 @@ impl Fleet {
 
     /// Removes the tokens that other nodes created for their own `admin.token`, because their cluster no longer
     /// exists.
-    pub(super) fn end_node_tokens(&mut self, cx: &mut Context<'_>, except: NodeId) {
+    pub(super) fn remove_other_node_tokens(&mut self, cx: &mut Context<'_>, except: NodeId) {
         let nodes: Vec<NodeId> = self.tokens().filter_map(|token| token.node()).collect();
         for node in nodes.into_iter().filter(|node| *node != except) {
-            self.end_node_token(cx, node);
+            self.remove_node_token(cx, node);
         }
     }
 

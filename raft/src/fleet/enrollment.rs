@@ -181,8 +181,8 @@ impl Fleet {
     /// Removes up to `limit` enrollments of revoked tokens.
     ///
     /// Agents that never had a configuration or a label from an operator are removed too. The others keep the labels
-    /// of the token until they enroll with another one, which removes these labels. Otherwise an agent with the new
-    /// token could take over the uid together with the labels.
+    /// of the token until they enroll with another token. Enrolling removes these labels, because an agent with the
+    /// new token could otherwise take over the uid together with the labels.
     pub(super) fn sweep_orphans(&mut self, cx: &mut Context<'_>, limit: usize) {
         for _ in 0..limit {
             let Some(token) = first(&self.derived.orphans) else {
@@ -261,7 +261,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         agent: InstanceUid,
     ) -> Option<Arc<Enrollment>> {
-        self.occupy(agent);
+        self.mark_occupied(agent);
         let enrollment = self.enrollments.remove_cow(&agent)?;
         cx.dirty(RowKey::Enrollment(agent));
         let token = &enrollment.token;
@@ -292,7 +292,7 @@ impl Fleet {
             self.take_enrollment(cx, agent);
             return;
         }
-        self.vacate(&enrollment);
+        self.mark_vacant(&enrollment);
         if self.derived.vacant.len() > VACANT_MAX
             && let Some(spare) = self.reusable_enrollment()
         {
@@ -316,7 +316,7 @@ impl Fleet {
         bindings.next().map(|(_, agent)| *agent)
     }
 
-    fn vacate(&mut self, enrollment: &Enrollment) {
+    fn mark_vacant(&mut self, enrollment: &Enrollment) {
         let token = &enrollment.token;
         self.derived
             .vacant
@@ -328,7 +328,7 @@ impl Fleet {
     }
 
     /// Marks an enrollment as no longer vacant, because the agent returned or the enrollment is removed.
-    pub(super) fn occupy(&mut self, agent: InstanceUid) {
+    pub(super) fn mark_occupied(&mut self, agent: InstanceUid) {
         let Some(enrollment) = self.enrollments.get(&agent) else {
             return;
         };
@@ -349,7 +349,7 @@ impl Fleet {
         let vacant = bindings.filter(|(agent, _)| self.agents.get(agent).is_none());
         let vacant: Vec<_> = vacant.map(|(_, binding)| Arc::clone(binding)).collect();
         for binding in vacant {
-            self.vacate(&binding);
+            self.mark_vacant(&binding);
         }
     }
 

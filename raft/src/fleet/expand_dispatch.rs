@@ -59,7 +59,7 @@ impl Fleet {
                 DispatchState::Active
             };
         });
-        Ok(touched(found.matching.len(), found.more))
+        Ok(deliveries_outcome(found.matching.len(), found.more))
     }
 
     /// Removes finished dispatches if necessary, and returns how many deliveries this entry may create.
@@ -70,7 +70,7 @@ impl Fleet {
         if self.deliveries.len() >= DELIVERIES_MAX && self.derived.finished.len() == 0 {
             return Err(limit_reached("deliveries", DELIVERIES_MAX));
         }
-        self.retire(cx);
+        self.retire_oldest_dispatches(cx);
         let free = DELIVERIES_MAX.saturating_sub(self.deliveries.len());
         Ok(free.min(DELIVERIES_STEP))
     }
@@ -87,8 +87,8 @@ impl Fleet {
             cursor: after,
             more: false,
         };
-        for (looked_at, agent) in self.agents(after).enumerate() {
-            if looked_at >= EXPAND_LOOKED_AT_MAX || found.matching.len() >= capacity {
+        for (examined, agent) in self.agents(after).enumerate() {
+            if examined >= EXPAND_LOOKED_AT_MAX || found.matching.len() >= capacity {
                 found.more = true;
                 break;
             }
@@ -105,7 +105,7 @@ impl Fleet {
 }
 
 /// The outcome of a step that changed `count` deliveries.
-pub(super) fn touched(count: usize, more: bool) -> Outcome {
+pub(super) fn deliveries_outcome(count: usize, more: bool) -> Outcome {
     let count = u16::try_from(count).unwrap_or(u16::MAX);
     Outcome::Deliveries {
         taken: (0..count).collect(),

@@ -3,7 +3,7 @@
 //! If none is due, the entry only advances fleet time.
 
 use super::context::Context;
-use super::expand_dispatch::touched;
+use super::expand_dispatch::deliveries_outcome;
 use super::limits::DELIVERIES_STEP;
 use super::mark_deliveries::finished;
 use super::{Fleet, first};
@@ -22,7 +22,7 @@ impl Fleet {
                 break;
             }
             if expired >= limit || cx.rows_left() < ROWS_PER_EXPIRY {
-                return touched(expired, true);
+                return deliveries_outcome(expired, true);
             }
             let next = self.queued_of(id).next();
             let Some(delivery) = next.and_then(|uid| self.delivery(id, uid)) else {
@@ -32,6 +32,6 @@ impl Fleet {
             self.put_delivery(cx, delivery);
             expired += 1;
         }
-        touched(expired, false)
+        deliveries_outcome(expired, false)
     }
 }

@@ -25,7 +25,7 @@ pub struct GateReading {
 }
 
 impl GateReading {
-    /// Reads a gate in the last of these stages.
+    /// Computes the count and limit of a gate over the opened `stages`. The last stage is the current one.
     pub fn of(gate: Gate, gates: Gates, stages: &[OpenedStage], rules: RolloutRules) -> Self {
         let covered: u64 = stages
             .iter()
@@ -100,7 +100,7 @@ impl Fleet {
             };
             reading.is_exceeded() && (*gate == Gate::Disconnected || has_votes())
         });
-        // Further failures could not be counted.
+        // A full list of failures stops the rollout too, because further failures could not be counted.
         exceeded
             .or_else(|| (candidate.failed.len() >= FAILURES_MAX).then(|| open.prevailing_gate()))
     }

@@ -12,18 +12,19 @@ impl Fleet {
     pub(super) fn forget_failures(
         &mut self,
         cx: &mut Context<'_>,
-        given: &ForgetFailures,
+        request: &ForgetFailures,
     ) -> Result<Outcome, Rejection> {
-        if given.agents.len() > FORGET_MAX {
+        if request.agents.len() > FORGET_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
-        for uid in &given.agents {
-            let known = self.agents.get(uid);
-            let Some(known) = known.filter(|known| known.config.failed_hash == Some(given.hash))
+        for uid in &request.agents {
+            let stored = self.agents.get(uid);
+            let Some(stored) =
+                stored.filter(|stored| stored.config.failed_hash == Some(request.hash))
             else {
                 continue;
             };
-            let mut agent = (**known).clone();
+            let mut agent = (**stored).clone();
             agent.config.failed_hash = None;
             agent.config.error = "".into();
             self.put_agent(cx, agent);
@@ -33,7 +34,7 @@ impl Fleet {
             });
             cx.effect(Effect::FailureForgotten {
                 uid: *uid,
-                hash: given.hash,
+                hash: request.hash,
             });
         }
         Ok(Outcome::Done)

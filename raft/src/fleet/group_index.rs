@@ -17,7 +17,7 @@ use crate::records::{AgentRecord, Group};
 use crate::selector::{self, Expr, Key, Test};
 
 /// The maximum number of index buckets per group. Conditions that would lead to more are not indexed.
-const PLACES_MAX: usize = 64;
+const BUCKETS_MAX: usize = 64;
 
 /// The order of precedence: highest priority first, then groups with conditions, then the smallest name.
 type Rank = (Reverse<i32>, bool, Arc<str>);
@@ -101,7 +101,7 @@ fn hash(sum: u32, value: &str) -> u32 {
     sum.rotate_left(5) ^ label_posting("", value)
 }
 
-/// Returns at most [`PLACES_MAX`] sets of values. An agent that matches has all values of at least one set.
+/// Returns at most [`BUCKETS_MAX`] sets of values. An agent that matches has all values of at least one set.
 fn alternatives(expr: &Expr) -> Vec<Required<'_>> {
     let any = || vec![Required::new()];
     let found = match expr {
@@ -120,7 +120,7 @@ fn alternatives(expr: &Expr) -> Vec<Required<'_>> {
         Expr::Or(children) => children.iter().flat_map(alternatives).collect(),
         Expr::And(children) => children.iter().map(alternatives).fold(any(), combine),
     };
-    if found.len() > PLACES_MAX {
+    if found.len() > BUCKETS_MAX {
         any()
     } else {
         found
@@ -129,7 +129,7 @@ fn alternatives(expr: &Expr) -> Vec<Required<'_>> {
 
 /// Combines each set on the left with each on the right, unless there would be too many.
 fn combine<'a>(left: Vec<Required<'a>>, right: Vec<Required<'a>>) -> Vec<Required<'a>> {
-    if left.len() * right.len() > PLACES_MAX {
+    if left.len() * right.len() > BUCKETS_MAX {
         return left;
     }
     let pairs = left

@@ -1,4 +1,6 @@
-//! The rollouts that invited clusters have started here. A cluster controls its own until a local operator stops them.
+//! Rollouts that invited clusters start in this cluster.
+//!
+//! An invited cluster controls the rollouts that it started until a local operator pauses them or rolls them back.
 
 use std::sync::Arc;
 
@@ -11,8 +13,8 @@ use crate::proposal::{RolloutCommand, StartRollout};
 use crate::records::{Grant, Invitation, Regions};
 
 impl Fleet {
-    /// Returns the invitation of a cluster that may run rollouts, and that controls `rollout`.
-    fn controlling(
+    /// Checks that a cluster may run rollouts and that it controls `rollout`, if given. Returns its invitation.
+    fn check_rollout_grant(
         &self,
         name: &Arc<str>,
         rollout: Option<RolloutId>,
@@ -36,7 +38,7 @@ impl Fleet {
         name: &Arc<str>,
         start: &StartRollout,
     ) -> Result<Outcome, Rejection> {
-        let mut invitation = self.controlling(name, start.replaces)?.clone();
+        let mut invitation = self.check_rollout_grant(name, start.replaces)?.clone();
         invitation.rollouts.retain(|id| {
             self.rollout_record(*id)
                 .is_some_and(|record| record.is_open())
@@ -64,7 +66,7 @@ impl Fleet {
         id: RolloutId,
         to: RolloutCommand,
     ) -> Result<Outcome, Rejection> {
-        self.controlling(name, Some(id))?;
+        self.check_rollout_grant(name, Some(id))?;
         self.steer_rollout(cx, id, to)
     }
 

@@ -130,7 +130,7 @@ impl Fleet {
         let mut head = (*self.head).clone();
         head.next_node = self.next_node();
         self.put_head(cx, head);
-        self.record(cx);
+        self.append_audit_record(cx);
         Ok(self.joined(node))
     }
 

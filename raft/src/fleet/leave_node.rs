@@ -19,14 +19,14 @@ impl Fleet {
         node: NodeId,
         epoch: Epoch,
     ) -> Result<Outcome, Rejection> {
-        if self.live(node, epoch).is_none() {
+        if self.live_node(node, epoch).is_none() {
             return Err(Rejection::Fenced(epoch));
         }
         if !self.is_draining(node) {
-            let known = self.liveness(node).map(|known| **known);
+            let lease = self.liveness(node).map(|lease| **lease);
             let liveness = Liveness {
                 draining: true,
-                ..known.unwrap_or(Liveness::UNSEEN)
+                ..lease.unwrap_or(Liveness::UNSEEN)
             };
             self.put_liveness(cx, node, liveness);
             cx.effect(Effect::NodeChanged { node });
@@ -41,7 +41,7 @@ impl Fleet {
         node: NodeId,
         epoch: Epoch,
     ) -> Result<Outcome, Rejection> {
-        let live = self.live(node, epoch).map(Arc::clone);
+        let live = self.live_node(node, epoch).map(Arc::clone);
         let live = live.ok_or(Rejection::Fenced(epoch))?;
         self.end_node(cx, Arc::unwrap_or_clone(live));
         self.release_leases(cx, node);
@@ -57,9 +57,9 @@ impl Fleet {
         if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let known = self.nodes.get(&node).map(|known| &known.name);
-        let address = self.peers.get(&node).map(|known| &known.address);
-        let before = Json::object([("address", Json::of(address)), ("name", Json::of(known))]);
+        let name = self.nodes.get(&node).map(|record| &record.name);
+        let address = self.peers.get(&node).map(|peer| &peer.address);
+        let before = Json::object([("address", Json::of(address)), ("name", Json::of(name))]);
         cx.audit("node.remove", &node, before, Json::Null);
         self.retire_node(cx, node);
         Ok(Outcome::Done)
@@ -85,6 +85,6 @@ impl Fleet {
         self.note_removed(cx, node);
         self.lose_leases(cx, node);
         self.forget_node(cx, node);
-        self.end_node_token(cx, node);
+        self.remove_node_token(cx, node);
     }
 }

@@ -49,7 +49,7 @@ pub const EXPIRY_MIN_MS: u64 = 1_000;
 /// Data of one custom message. It is limited because dispatches are kept in memory.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
-/// Configurations.
+/// The maximum number of configurations.
 pub const CONFIGURATIONS_MAX: usize = 10_000;
 
 /// Versions of one configuration.
@@ -83,13 +83,13 @@ pub const STAGED_MAX: usize = 1_024;
 /// to 2 048 values needs 3 more bytes.
 pub const SELECTOR_BYTES_MAX: usize = 15 * 1024;
 
-/// Groups. Finding the group of an agent evaluates all selectors without an equality.
+/// The maximum number of groups. Finding the group of an agent evaluates all selectors without an equality.
 pub const GROUPS_MAX: usize = 1_000;
 
 /// Variables of one group.
 pub const VARIABLES_MAX: usize = 64;
 
-/// Total size of their names and values. A group stores up to four sets of them in one row.
+/// Total size of the names and values of a group's variables. A group stores up to four such sets in one row.
 pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
 
 /// Failed agents that are stored for one rollout. It is also the highest value for `rollout.quarantine_failures`.
@@ -104,10 +104,10 @@ pub const QUARANTINED_MAX: usize = 16;
 /// Stored rollouts. Above the limit, the oldest one that has ended is removed.
 pub const ROLLOUT_RECORDS_MAX: usize = 10_000;
 
-/// How long a rollout is kept after its end, in deadline time: 90 days.
+/// How long a rollout is kept after its end, in fleet time: 90 days.
 pub const ROLLOUT_KEPT_MS: u64 = 7_776_000_000;
 
-/// Agents in the first batch of a rollout. It has more than ten only while none of them has polled.
+/// Agents in the first batch of a rollout. The batch exceeds ten agents only while none of them has polled.
 pub const FIRST_BATCH_MAX: usize = 80;
 
 /// Stages in the plan of a rollout.
@@ -125,7 +125,7 @@ pub const PLAN_SELECTORS_BYTES_MAX: usize = 8 * 1024;
 /// The soak time of a stage: 30 days.
 pub const SOAK_SECONDS_MAX: u32 = 2_592_000;
 
-/// Different error messages that one rollout stores. Others are counted with the last one.
+/// Different error messages that one rollout stores. Further messages are counted together in the last item.
 pub const FAILURE_MESSAGES_MAX: usize = 8;
 
 /// Agents that are stored as examples for each message.
@@ -143,10 +143,10 @@ pub const FORGET_MAX: usize = 256;
 /// which no rows are left are not counted.
 pub const OPS_PROPOSED_MAX: usize = 400;
 
-/// API tokens.
+/// The maximum number of API tokens.
 pub const TOKENS_MAX: usize = 10_000;
 
-/// Enrollment tokens.
+/// The maximum number of enrollment tokens.
 pub const ENROLLMENT_TOKENS_MAX: usize = 10_000;
 
 /// The highest number of uses of an enrollment token.
@@ -161,7 +161,7 @@ pub const VACANT_MAX: usize = 250_000;
 /// Tokens and enrollments that one sweep removes.
 pub const SWEEP_STEP: usize = 128;
 
-/// Registered nodes.
+/// The maximum number of registered nodes.
 pub const NODES_MAX: usize = 1_000;
 
 /// Members whose confirmed index is recorded: all voters and some learners. They are stored as one row.
@@ -170,7 +170,7 @@ pub const CONFIRMED_MAX: usize = 200;
 /// Renewals in one tick. Each changes one row. The other half of the rows is for nodes that are marked dead.
 pub const RENEWALS_MAX: usize = 256;
 
-/// Named leases. The program defines one for each task.
+/// The maximum number of named leases. The program defines one for each duty.
 pub const LEASES_MAX: usize = 64;
 
 /// Removed nodes that are stored individually.
@@ -179,7 +179,7 @@ pub const REMOVED_MAX: usize = 256;
 /// The highest id of a joining node. All JSON parsers can represent it exactly.
 pub const NODE_ID_MAX: u64 = 1 << 53;
 
-/// Join tokens. Above the limit, the expired token with the oldest deadline is removed.
+/// The maximum number of join tokens. Above the limit, the expired token with the oldest deadline is removed.
 pub const JOIN_TOKENS_MAX: usize = 64;
 
 /// Nodes that can join with one token, so that its row stays small.
@@ -200,13 +200,14 @@ pub const DOWNTIME_MAX_MS: u64 = 2_592_000_000;
 /// Size of an object in an audit record. Larger ones are replaced with their hash.
 pub const AUDIT_VALUE_BYTES_MAX: usize = 1_200;
 
-/// Size of a text in such an object. Longer ones are replaced with their hash.
+/// Size of a text within an object in an audit record. Longer ones are replaced with their hash.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
 
 /// Labels that operators and the enrollment token give to one agent.
 pub const SERVER_LABELS_MAX: usize = 32;
 
-/// Total size of their keys and values. Reported data always leaves this much space in the record.
+/// Total size of the keys and values of an agent's server labels. Reported data always leaves this much space in
+/// the record.
 pub const SERVER_LABELS_BYTES_MAX: usize = 512;
 
 /// Size of one key. Together with [`SERVER_LABEL_VALUE_BYTES_MAX`], it ensures that each length fits into one byte.

@@ -70,7 +70,7 @@ impl Fleet {
                 self.nodes.insert_cow(*id, node).is_some()
             }
             (RowKey::Agent(uid), Row::Agent(agent)) if *uid == agent.uid => {
-                self.derived.post(None, Some(&agent));
+                self.derived.index_agent(None, Some(&agent));
                 self.agents.insert_cow(*uid, agent).is_some()
             }
             (RowKey::Configuration(name), Row::Configuration(value)) if *name == value.name => self
@@ -83,12 +83,12 @@ impl Fleet {
             }
             (RowKey::BodyPart(..), Row::BodyPart(_)) | (RowKey::Audit(_), Row::Audit(_)) => false,
             (RowKey::Downtime, Row::Downtime(downtime)) => {
-                let known = std::mem::replace(&mut self.downtime, downtime);
-                known.wall_ms != 0
+                let previous = std::mem::replace(&mut self.downtime, downtime);
+                previous.wall_ms != 0
             }
-            (RowKey::AuditHead, Row::AuditHead(has_meta)) => {
-                let known = std::mem::replace(&mut self.audit, has_meta);
-                known.last != 0
+            (RowKey::AuditHead, Row::AuditHead(head)) => {
+                let previous = std::mem::replace(&mut self.audit, head);
+                previous.last != 0
             }
             (RowKey::Group(name), Row::Group(group)) if *name == group.name => {
                 self.derived.groups.insert(&group);
@@ -169,8 +169,8 @@ impl Fleet {
                 self.rollout_records.insert_cow(*id, record).is_some()
             }
             (_, row) => {
-                let taken = self.load_cluster_row(key, row);
-                taken.ok_or_else(|| LoadError::Foreign(key.clone()))?
+                let is_duplicate = self.load_cluster_row(key, row);
+                is_duplicate.ok_or_else(|| LoadError::Foreign(key.clone()))?
             }
         })
     }
@@ -180,11 +180,11 @@ impl Fleet {
             let Some(session) = agent.session else {
                 continue;
             };
-            let known = match self.nodes.get(&session.node) {
+            let is_epoch_known = match self.nodes.get(&session.node) {
                 Some(node) => session.epoch <= node.epoch,
                 None => self.is_removed(session.node),
             };
-            if !known || session.fence.0 > self.meta.fence {
+            if !is_epoch_known || session.fence.0 > self.meta.fence {
                 let what = "its session has a fence or an epoch that was never assigned";
                 return Err(contradiction(RowKey::Agent(agent.uid), what));
             }
@@ -243,9 +243,10 @@ impl Fleet {
     fn check_groups(&self) -> Result<(), LoadError> {
         for group in self.groups(None) {
             let assignment = group.assignment.iter();
-            let versions = assignment.flat_map(|given| given.settled.iter().chain(&given.next));
-            for given in versions {
-                if !self.can_offer(&group.name, given) {
+            let versions =
+                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
+            for version in versions {
+                if !self.can_offer(&group.name, version) {
                     let key = RowKey::Group(Arc::clone(&group.name));
                     return Err(contradiction(
                         key,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Fleet;
 use super::context::Context;
 use super::create_dispatch::new_delivery;
-use super::expand_dispatch::touched;
+use super::expand_dispatch::deliveries_outcome;
 use super::limits::{DELIVERIES_STEP, FAILURES_MAX};
 use super::mark_deliveries::finished;
 use crate::ids::{DispatchId, InstanceUid};
@@ -99,7 +99,8 @@ impl Fleet {
         });
     }
 
-    /// Creates at most `missing` held deliveries. The outcome has `more` if the step must be repeated for lack of room.
+    /// Creates at most `missing` held deliveries. The outcome sets `more` if capacity ran out and the step must be
+    /// repeated.
     fn add_deliveries(
         &mut self,
         cx: &mut Context<'_>,
@@ -114,7 +115,7 @@ impl Fleet {
                 continue;
             }
             if added == available {
-                return Ok(touched(added, true));
+                return Ok(deliveries_outcome(added, true));
             }
             let state = match self.agent(*uid) {
                 Some(_) => DeliveryState::Held,
@@ -126,7 +127,7 @@ impl Fleet {
         if added == missing {
             self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
         }
-        Ok(touched(added, false))
+        Ok(deliveries_outcome(added, false))
     }
 
     fn release_deliveries(
@@ -148,7 +149,7 @@ impl Fleet {
                 released += 1;
             }
         }
-        touched(released, false)
+        deliveries_outcome(released, false)
     }
 
     fn skip_offline(
@@ -168,6 +169,6 @@ impl Fleet {
                 skipped += 1;
             }
         }
-        touched(skipped, false)
+        deliveries_outcome(skipped, false)
     }
 }

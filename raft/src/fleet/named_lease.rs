@@ -22,7 +22,7 @@ impl Fleet {
         lock_delay_ms: u64,
     ) -> Result<Outcome, Rejection> {
         check_length(name, KEY_BYTES_MAX, "name of a lease")?;
-        if self.live(node, epoch).is_none() {
+        if self.live_node(node, epoch).is_none() {
             return Err(Rejection::Fenced(epoch));
         }
         if self.is_draining(node) {

@@ -17,11 +17,11 @@ use crate::rows::RowKey;
 impl Fleet {
     /// The highest log index that a member has confirmed; 0 if unknown.
     pub fn confirmed(&self, node: NodeId) -> u64 {
-        let all = &self.log_progress.confirmed;
-        let position = all.binary_search_by_key(&node, |(node, _)| *node);
+        let indices = &self.log_progress.confirmed;
+        let position = indices.binary_search_by_key(&node, |(node, _)| *node);
         position
             .ok()
-            .and_then(|position| all.get(position))
+            .and_then(|position| indices.get(position))
             .map_or(0, |(_, index)| *index)
     }
 
@@ -34,25 +34,25 @@ impl Fleet {
         if note.confirmed.len() > CONFIRMED_MAX {
             return Err(limit_reached("members of a note", CONFIRMED_MAX));
         }
-        let known = self.log_progress.confirmed.iter().copied();
-        let mut known: BTreeMap<NodeId, u64> = known.collect();
+        let confirmed = self.log_progress.confirmed.iter().copied();
+        let mut confirmed: BTreeMap<NodeId, u64> = confirmed.collect();
         for (node, index) in &note.confirmed {
             if *index == 0 {
-                known.remove(node);
+                confirmed.remove(node);
             } else if self.nodes.get(node).is_some() || self.peers.get(node).is_some() {
-                let entry = known.entry(*node).or_default();
+                let entry = confirmed.entry(*node).or_default();
                 // Entries after this one cannot have been confirmed yet.
                 *entry = (*entry).max((*index).min(cx.index));
             }
         }
-        self.put_confirmed(cx, known.into_iter().take(CONFIRMED_MAX).collect());
+        self.put_confirmed(cx, confirmed.into_iter().take(CONFIRMED_MAX).collect());
         Ok(Outcome::Done)
     }
 
     /// Removes the index of a node that is being removed.
     pub(super) fn forget_confirmed(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let mut confirmed = self.log_progress.confirmed.clone();
-        confirmed.retain(|(known, _)| *known != node);
+        confirmed.retain(|(member, _)| *member != node);
         self.put_confirmed(cx, confirmed);
     }
 

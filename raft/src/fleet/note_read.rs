@@ -38,10 +38,10 @@ impl Fleet {
         note: &NoteVersionRead,
     ) -> Result<Outcome, Rejection> {
         let name = &note.configuration;
-        let known = self.configuration(name);
-        let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let stored = self.configuration(name);
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let hash = |number: u32| {
-            let mut versions = known.versions.iter();
+            let mut versions = stored.versions.iter();
             let found = versions.find(|version| version.number == number);
             found
                 .map(|version| version.hash)

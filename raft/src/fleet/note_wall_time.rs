@@ -22,19 +22,19 @@ impl Fleet {
 
     /// Like [`Self::note_wall_time`], but with a time that does not depend on the clock of one node.
     pub(super) fn note_clock(&mut self, cx: &mut Context<'_>, note: NoteClock) -> Outcome {
-        let known = *self.downtime;
+        let previous = *self.downtime;
         let mut added_ms = 0;
-        if note.begins && known.wall_ms != 0 {
-            let wall_ms = note.wall_ms.saturating_sub(known.wall_ms);
-            let fleet_ms = cx.time_ms.saturating_sub(known.at_ms);
+        if note.begins && previous.wall_ms != 0 {
+            let wall_ms = note.wall_ms.saturating_sub(previous.wall_ms);
+            let fleet_ms = cx.time_ms.saturating_sub(previous.at_ms);
             added_ms = wall_ms.saturating_sub(fleet_ms).min(DOWNTIME_MAX_MS);
         }
         let downtime = Downtime {
-            total_ms: known.total_ms.saturating_add(added_ms),
+            total_ms: previous.total_ms.saturating_add(added_ms),
             wall_ms: note.wall_ms,
             at_ms: cx.time_ms,
         };
-        if downtime != known {
+        if downtime != previous {
             self.put_downtime(cx, Arc::new(downtime));
         }
         Outcome::Done

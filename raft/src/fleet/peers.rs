@@ -18,7 +18,8 @@ impl Fleet {
         if self.nodes.get(&peer.id).is_none() && self.peers.get(&peer.id).is_none() {
             return Err(Rejection::UnknownNode(peer.id));
         }
-        // A node that was down while the level rose has an old data directory, which an old build still opens.
+        // A node that was down while the level rose can still start with an old build, because its data directory does
+        // not record the new level.
         let (level, current) = (peer.level, self.meta.feature_level);
         if current >= SCALE_LEVEL && level < current {
             return Err(Rejection::LevelTooLow { level, current });

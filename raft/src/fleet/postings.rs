@@ -1,7 +1,7 @@
 //! An inverted index: sorted lists of agents, by the hash of a search term.
 //!
-//! It supports fast seeking. A range query on the persistent set of the tables would visit all elements before the
-//! range.
+//! It supports fast seeking. The immutable set type that the tables use does not: its range queries visit all elements
+//! before the range.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::CHUNK;
 use crate::ids::InstanceUid;
 
 /// The hash of a search term. Different terms may have the same hash.
-pub(super) type Posting = u32;
+pub(super) type TermHash = u32;
 
 /// The maximum size of a block. A full one is split into halves.
 const BLOCK_MAX: usize = 256;
@@ -19,7 +19,7 @@ const BLOCK_MAX: usize = 256;
 /// The lists of all search terms. Cloning takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Postings {
-    lists: Map<Posting, PostingList, CHUNK>,
+    lists: Map<TermHash, PostingList, CHUNK>,
 }
 
 /// The agents of one term. A host name usually has one agent, a type or version almost all of them.
@@ -33,7 +33,7 @@ enum PostingList {
 type Block = Arc<Vec<InstanceUid>>;
 
 impl Postings {
-    pub(super) fn insert(&mut self, posting: Posting, uid: InstanceUid) {
+    pub(super) fn insert(&mut self, posting: TermHash, uid: InstanceUid) {
         match self.lists.get_mut_cow(&posting) {
             Some(list) => list.insert(uid),
             None => {
@@ -42,7 +42,7 @@ impl Postings {
         }
     }
 
-    pub(super) fn remove(&mut self, posting: Posting, uid: InstanceUid) {
+    pub(super) fn remove(&mut self, posting: TermHash, uid: InstanceUid) {
         let Some(list) = self.lists.get_mut_cow(&posting) else {
             return;
         };
@@ -52,7 +52,7 @@ impl Postings {
     }
 
     /// Returns the first agent of a list that is equal to or greater than `from`.
-    pub(super) fn seek(&self, posting: Posting, from: InstanceUid) -> Option<InstanceUid> {
+    pub(super) fn seek(&self, posting: TermHash, from: InstanceUid) -> Option<InstanceUid> {
         self.lists.get(&posting)?.seek(from)
     }
 }
@@ -78,9 +78,9 @@ impl PostingList {
 
     fn insert(&mut self, uid: InstanceUid) {
         match self {
-            PostingList::One(known) if *known == uid => {}
-            PostingList::One(known) => {
-                let pair = vec![uid.min(*known), uid.max(*known)];
+            PostingList::One(existing) if *existing == uid => {}
+            PostingList::One(existing) => {
+                let pair = vec![uid.min(*existing), uid.max(*existing)];
                 *self = PostingList::Many(Arc::new(vec![Arc::new(pair)]));
             }
             PostingList::Many(blocks) => insert(Arc::make_mut(blocks), uid),
@@ -90,7 +90,7 @@ impl PostingList {
     /// Removes an agent. Returns `true` if the list is empty afterwards.
     fn remove(&mut self, uid: InstanceUid) -> bool {
         match self {
-            PostingList::One(known) => *known == uid,
+            PostingList::One(existing) => *existing == uid,
             PostingList::Many(blocks) => {
                 remove(Arc::make_mut(blocks), uid);
                 blocks.is_empty()
@@ -119,11 +119,11 @@ fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
     let Some(block) = blocks.get_mut(block_index) else {
         return blocks.push(Arc::new(vec![uid]));
     };
-    let Err(within) = block.binary_search(&uid) else {
+    let Err(position) = block.binary_search(&uid) else {
         return;
     };
     let block = Arc::make_mut(block);
-    block.insert(within, uid);
+    block.insert(position, uid);
     if block.len() > BLOCK_MAX {
         let half = block.split_off(BLOCK_MAX / 2);
         block.shrink_to_fit();
@@ -136,13 +136,13 @@ fn remove(blocks: &mut Vec<Block>, uid: InstanceUid) {
     let Some(block) = blocks.get_mut(block_index) else {
         return;
     };
-    let Ok(within) = block.binary_search(&uid) else {
+    let Ok(position) = block.binary_search(&uid) else {
         return;
     };
     if block.len() == 1 {
         blocks.remove(block_index);
     } else {
-        Arc::make_mut(block).remove(within);
+        Arc::make_mut(block).remove(position);
     }
 }
 
@@ -169,7 +169,7 @@ mod tests {
             let mut postings = Postings::default();
             let mut model = BTreeSet::new();
             let mut copy = None;
-            for (place, (add, n)) in steps.into_iter().enumerate() {
+            for (step_index, (add, n)) in steps.into_iter().enumerate() {
                 if add {
                     postings.insert(7, uid(n));
                     model.insert(uid(n));
@@ -177,7 +177,7 @@ mod tests {
                     postings.remove(7, uid(n));
                     model.remove(&uid(n));
                 }
-                if place == 500 {
+                if step_index == 500 {
                     copy = Some((postings.clone(), model.clone()));
                 }
             }

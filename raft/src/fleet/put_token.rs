@@ -19,9 +19,9 @@ impl Fleet {
         if let Some(node) = token.node().filter(|node| self.is_removed(*node)) {
             return Err(Rejection::UnknownNode(node));
         }
-        let known = self.tokens.get(&token.id);
-        match known {
-            Some(known) if **known == *token => return Ok(Outcome::Done),
+        let stored = self.tokens.get(&token.id);
+        match stored {
+            Some(stored) if **stored == *token => return Ok(Outcome::Done),
             None if self.tokens.len() >= TOKENS_MAX => {
                 return Err(limit_reached("tokens", TOKENS_MAX));
             }
@@ -30,7 +30,7 @@ impl Fleet {
         cx.audit(
             "token.put",
             &token.id,
-            Json::of(known.map(|known| &**known)),
+            Json::of(stored.map(|stored| &**stored)),
             Json::from(token),
         );
         self.put_token_record(cx, token.clone());

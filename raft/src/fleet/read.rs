@@ -156,8 +156,8 @@ impl Fleet {
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
         next.is_some_and(|next| {
             let rollout = self.rollouts.get(&group.name);
-            let mut held = rollout.iter().flat_map(|rollout| &rollout.quarantined);
-            held.any(|held| held.version.hash == next.hash)
+            let mut quarantined = rollout.iter().flat_map(|rollout| &rollout.quarantined);
+            quarantined.any(|quarantined| quarantined.version.hash == next.hash)
         })
     }
 

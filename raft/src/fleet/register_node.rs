@@ -32,14 +32,14 @@ impl Fleet {
         if self.is_removed(proposal.node) {
             return Err(Rejection::UnknownNode(proposal.node));
         }
-        let last = self.nodes.get(&proposal.node).map(|node| node.epoch);
-        if last.is_none() && self.nodes.len() >= NODES_MAX {
+        let last_epoch = self.nodes.get(&proposal.node).map(|node| node.epoch);
+        if last_epoch.is_none() && self.nodes.len() >= NODES_MAX {
             return Err(super::limit_reached("nodes", NODES_MAX));
         }
-        // After an orderly shutdown, the node was draining.
+        // A node that was draining shut down in an orderly way, so it does not count as lost.
         let liveness = self.liveness(proposal.node);
-        let was_lost = liveness.is_some_and(|known| known.lost_ms.is_some() && !known.draining);
-        let epoch = Epoch(last.unwrap_or_default().0.saturating_add(1));
+        let was_lost = liveness.is_some_and(|lease| lease.lost_ms.is_some() && !lease.draining);
+        let epoch = Epoch(last_epoch.unwrap_or_default().0.saturating_add(1));
         let node = Node {
             id: proposal.node,
             name: Arc::clone(&proposal.name),

@@ -102,12 +102,12 @@ impl Fleet {
         if self.last_backup.take().is_some() {
             cx.dirty(RowKey::LastBackup);
         }
-        self.end_node_tokens(&mut cx, restore.node);
+        self.remove_other_node_tokens(&mut cx, restore.node);
         self.end_all_browser_sessions(&mut cx);
         self.end_invitations(&mut cx);
         self.void_sessions(&mut cx, restore.made_ms);
         self.end_uncertain_deliveries(&mut cx);
-        self.record(&mut cx);
+        self.append_audit_record(&mut cx);
         cx.finish(Outcome::Done)
     }
 

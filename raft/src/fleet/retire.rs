@@ -11,7 +11,7 @@ const PROPOSAL_ROWS: usize = DELIVERIES_STEP + 1;
 
 impl Fleet {
     /// Makes space for one more dispatch and one step of deliveries, as far as this entry has rows left.
-    pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn retire_oldest_dispatches(&mut self, cx: &mut Context<'_>) {
         while self.is_over_limit() && cx.rows_left() > PROPOSAL_ROWS {
             let Some(oldest) = first(&self.derived.finished) else {
                 return;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::postings::Posting;
+use super::postings::TermHash;
 use super::{Derived, Fleet};
 use crate::ids::InstanceUid;
 use crate::records::AgentRecord;
@@ -34,7 +34,7 @@ pub struct SearchStep<'a> {
 /// Which index lists to use.
 #[derive(Debug, PartialEq, Eq)]
 enum SearchPlan {
-    One(Posting),
+    One(TermHash),
     /// Agents that are in all of these.
     All(Vec<SearchPlan>),
     /// Agents that are in at least one of these.
@@ -97,8 +97,8 @@ impl<'a> Search<'a> {
     fn scan_all(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut last = None;
-        for (looked_at, record) in self.fleet.agents(after).enumerate() {
-            if looked_at == scan_limit {
+        for (examined, record) in self.fleet.agents(after).enumerate() {
+            if examined == scan_limit {
                 return SearchStep { agents, next: last };
             }
             last = Some(record.uid);
@@ -177,7 +177,7 @@ impl SearchPlan {
         }
     }
 
-    /// Returns a candidate that is equal to or greater than `from`. No agent before it matches.
+    /// Returns a candidate that is equal to or greater than `from`. No agent between `from` and the candidate matches.
     fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
         match self {
             SearchPlan::One(posting) => derived.postings.seek(*posting, from),
@@ -194,7 +194,7 @@ impl SearchPlan {
 
 impl Derived {
     /// Updates the index of an agent. `None` means that the agent does not exist.
-    pub(super) fn post(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
+    pub(super) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         let undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());
             record.map(|record| record.uid)
@@ -231,7 +231,7 @@ impl Derived {
 }
 
 /// All index entries of an agent.
-fn postings(record: &AgentRecord) -> BTreeSet<Posting> {
+fn postings(record: &AgentRecord) -> BTreeSet<TermHash> {
     let description = &record.description;
     let fields = [
         (Field::Name, &description.name),
@@ -254,7 +254,7 @@ fn postings(record: &AgentRecord) -> BTreeSet<Posting> {
         .collect()
 }
 
-fn field_posting(field: Field, value: &str) -> Posting {
+fn field_posting(field: Field, value: &str) -> TermHash {
     let tag = match field {
         Field::Name => 1,
         Field::AgentType => 2,
@@ -263,13 +263,13 @@ fn field_posting(field: Field, value: &str) -> Posting {
     posting(tag, "", value)
 }
 
-pub(super) fn label_posting(key: &str, value: &str) -> Posting {
+pub(super) fn label_posting(key: &str, value: &str) -> TermHash {
     posting(0, key, value)
 }
 
 /// Hashes a search term: FNV-1a over a tag, the key, a byte that does not occur in UTF-8, and the value. Both halves
 /// of the result are combined.
-fn posting(tag: u8, key: &str, value: &str) -> Posting {
+fn posting(tag: u8, key: &str, value: &str) -> TermHash {
     let bytes = [tag].into_iter().chain(key.bytes());
     let sum = bytes
         .chain([0xff])

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::Fleet;
 use super::audit::Json;
 use super::context::{Context, check_length};
-use super::create_token::fits;
+use super::create_token::labels_fit;
 use super::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
     SERVER_LABELS_MAX,
@@ -28,17 +28,17 @@ impl Fleet {
         let mut labels = validated_labels(proposal)?;
         labels.extend(self.token_labels(proposal.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
-        if !fits(&labels) {
+        if !labels_fit(&labels) {
             return Err(Rejection::TooLarge(
                 "labels with those of the enrollment token".into(),
             ));
         }
-        let known = self.agent(proposal.agent);
-        let known = known.ok_or(Rejection::UnknownAgent(proposal.agent))?;
-        if known.server_labels == labels {
+        let stored = self.agent(proposal.agent);
+        let stored = stored.ok_or(Rejection::UnknownAgent(proposal.agent))?;
+        if stored.server_labels == labels {
             return Ok(Outcome::Done);
         }
-        let mut agent = (**known).clone();
+        let mut agent = (**stored).clone();
         agent.server_labels = labels;
         // This only happens if an older version stored a report without leaving space for these labels.
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
@@ -47,7 +47,7 @@ impl Fleet {
         cx.audit(
             "agent.label",
             &proposal.agent,
-            Json::labels(&known.server_labels),
+            Json::labels(&stored.server_labels),
             Json::labels(&agent.server_labels),
         );
         agent.last_change_ms = cx.wall_ms;

@@ -180,7 +180,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::DeleteJoinToken { id } => text(id),
         Proposal::NoteSilence(notes) => NUMBER + notes.len() * (UID + 2 * NUMBER + 2),
         Proposal::NoteRollouts(notes) => NUMBER + notes.iter().map(note_bytes).sum::<usize>(),
-        Proposal::StartRollout(given) => start_bytes(given),
+        Proposal::StartRollout(start) => start_bytes(start),
         Proposal::ChangeRegion(change) => region_bytes(change),
         Proposal::SteerRollout { .. } => NUMBER + 3,
         Proposal::DeleteConfiguration { name } => text(name),
@@ -213,7 +213,7 @@ fn region_bytes(change: &ChangeRegion) -> usize {
                 + invitation.selector.as_deref().map_or(0, text)
         }
         RegionStep::Accept(..) => HASH,
-        RegionStep::StartRollout(given) => start_bytes(given),
+        RegionStep::StartRollout(start) => start_bytes(start),
         RegionStep::SteerRollout(..) => NUMBER + 3,
         RegionStep::Add(_) => 1,
         RegionStep::SendVersion(configuration, _) => text(configuration) + NUMBER,
@@ -225,8 +225,8 @@ fn region_bytes(change: &ChangeRegion) -> usize {
     text(&change.name) + 2 + change.own_name.as_deref().map_or(0, text) + roster + rest
 }
 
-fn start_bytes(given: &StartRollout) -> usize {
-    let plan = given.plan.as_ref().map_or(0, |plan| {
+fn start_bytes(start: &StartRollout) -> usize {
+    let plan = start.plan.as_ref().map_or(0, |plan| {
         let stages = plan.stages.iter().map(|stage| {
             let scope = stage.selector().map_or(NUMBER, |selector| selector.bytes());
             stage.name.as_deref().map_or(0, text) + scope + NUMBER + 3
@@ -236,9 +236,9 @@ fn start_bytes(given: &StartRollout) -> usize {
             + 7 * NUMBER
             + window.map_or(0, |window| 3 * NUMBER + text(&window.time_zone))
     });
-    text(&given.group)
-        + text(&given.configuration)
-        + rendered_bytes(&given.rendered)
+    text(&start.group)
+        + text(&start.configuration)
+        + rendered_bytes(&start.rendered)
         + plan
         + 4 * NUMBER
 }

@@ -20,8 +20,8 @@ impl Fleet {
         if proposal.part >= proposal.parts {
             return Err(Rejection::BodyMismatch(proposal.hash));
         }
-        let known = self.bodies.get(&proposal.hash);
-        let mut body = match known {
+        let stored = self.bodies.get(&proposal.hash);
+        let mut body = match stored {
             Some(body) if body.parts != proposal.parts => {
                 return Err(Rejection::BodyMismatch(proposal.hash));
             }

@@ -13,7 +13,7 @@ use crate::records::{
 use crate::rows::{IdempotencyRow, RowKey};
 
 impl Fleet {
-    /// Returns the global data for changes. `apply` detects the change and reports the row.
+    /// Returns the global data mutably. `apply` detects the change and reports the row.
     pub(super) fn meta_mut(&mut self) -> &mut FleetMeta {
         Arc::make_mut(&mut self.meta)
     }
@@ -26,17 +26,18 @@ impl Fleet {
     pub(super) fn put_agent(&mut self, cx: &mut Context<'_>, record: AgentRecord) {
         cx.dirty(RowKey::Agent(record.uid));
         if self.agents.get(&record.uid).is_none() {
-            self.occupy(record.uid);
+            self.mark_occupied(record.uid);
         }
         let old = self.agents.get(&record.uid);
-        self.derived.post(old.map(|old| &**old), Some(&record));
+        self.derived
+            .index_agent(old.map(|old| &**old), Some(&record));
         self.agents.insert_cow(record.uid, Arc::new(record));
     }
 
     pub(super) fn remove_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         cx.dirty(RowKey::Agent(uid));
         let old = self.agents.remove_cow(&uid);
-        self.derived.post(old.as_deref(), None);
+        self.derived.index_agent(old.as_deref(), None);
         self.forget_enrollment(cx, uid);
     }
 

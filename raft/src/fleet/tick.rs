@@ -29,7 +29,7 @@ impl Fleet {
         }
         let mut fenced = Vec::new();
         for (node, epoch) in renewals {
-            if self.live(*node, *epoch).is_some() {
+            if self.live_node(*node, *epoch).is_some() {
                 self.renew(cx, *node, ttl_ms);
             } else if !fenced.contains(node) {
                 fenced.push(*node);
@@ -44,22 +44,22 @@ impl Fleet {
 
     /// Renews a lease. It never becomes shorter, whatever TTL the next leader uses.
     fn renew(&mut self, cx: &mut Context<'_>, node: NodeId, ttl_ms: u64) {
-        let known = self.liveness(node).filter(|known| known.ttl_ms > 0);
+        let lease = self.liveness(node).filter(|lease| lease.ttl_ms > 0);
         let granted = cx.time_ms.saturating_add(ttl_ms);
         let liveness = Liveness {
             ttl_ms,
-            expires_ms: known.map_or(granted, |known| known.expires_ms.max(granted)),
+            expires_ms: lease.map_or(granted, |lease| lease.expires_ms.max(granted)),
             draining: self.is_draining(node),
             lost_ms: None,
         };
         self.put_liveness(cx, node, liveness);
     }
 
-    /// Creates leases for live nodes without one. They registered just now, or the cluster had only one node before.
+    /// Creates leases for live nodes without one. Such a node has just registered, or was the only node.
     fn begin_liveness(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
         let lacks_lease = |node: &&NodeId| {
-            let known = self.liveness(**node);
-            known.is_none_or(|known| known.ttl_ms == 0)
+            let lease = self.liveness(**node);
+            lease.is_none_or(|lease| lease.ttl_ms == 0)
         };
         let live = (&self.nodes).into_iter().filter(|(_, node)| node.live);
         let new: Vec<NodeId> = live
@@ -76,7 +76,7 @@ impl Fleet {
     fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
         let due = (&self.liveness)
             .into_iter()
-            .filter(|(_, known)| known.ttl_ms > 0 && known.expires_ms <= cx.time_ms);
+            .filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
         let due: Vec<NodeId> = due.map(|(node, _)| *node).collect();
         for id in due {
             let live = self.nodes.get(&id).filter(|node| node.live);
@@ -104,10 +104,10 @@ impl Fleet {
         let id = node.id;
         node.live = false;
         self.put_node(cx, node);
-        let known = self.liveness(id).map(|known| **known);
+        let lease = self.liveness(id).map(|lease| **lease);
         let liveness = Liveness {
             lost_ms: Some(cx.time_ms),
-            ..known.unwrap_or(Liveness::UNSEEN)
+            ..lease.unwrap_or(Liveness::UNSEEN)
         };
         self.put_liveness(cx, id, liveness);
         cx.effect(Effect::NodeChanged { node: id });

@@ -69,7 +69,7 @@ pub enum SessionOp {
     /// Changes the uid of an agent (C-068).
     ///
     /// The record, its labels and its queued deliveries move. Deliveries that were already sent keep the old uid. The
-    /// result is `Done` or `NotOwner`.
+    /// result is `Done`, `NotOwner` or `TooLarge`.
     Rename {
         /// The current uid, owned by this node.
         from: InstanceUid,

@@ -89,7 +89,7 @@ impl Proposal {
             Self::ByOperator { proposal, .. } => proposal.level(),
             Self::UnderLease { proposal, .. } => proposal.level().max(2),
             Self::NodeBatch(batch) => batch.level(),
-            Self::CreateDispatch(given) if given.target.bulk().is_some() => SAFETY_LEVEL,
+            Self::CreateDispatch(create) if create.target.bulk().is_some() => SAFETY_LEVEL,
             Self::CreateVersion(_)
             | Self::PutGroup(_)
             | Self::DeleteGroup { .. }

@@ -11,7 +11,9 @@ pub struct ClusterHead {
     pub next_node: u64,
     /// Fleet time before which no node is marked dead, so that nodes can find a new leader.
     pub floor_ms: u64,
-    /// The nodes removed last, ascending, at most [`crate::fleet::limits::REMOVED_MAX`]. Their ids are not reused.
+    /// The most recently removed nodes, ascending, at most [`crate::fleet::limits::REMOVED_MAX`].
+    ///
+    /// Their ids are not reused.
     pub removed: Vec<NodeId>,
     /// The highest id that was dropped from `removed` when it was full. Unknown ids up to this one count as removed.
     pub removed_below: u64,

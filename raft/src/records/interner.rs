@@ -95,7 +95,7 @@ impl StringInterner {
             return;
         };
         match slot {
-            Some(known) if **known == **text => *text = Arc::clone(known),
+            Some(cached) if **cached == **text => *text = Arc::clone(cached),
             Some(_) | None => *slot = Some(Arc::clone(text)),
         }
     }
@@ -127,20 +127,20 @@ mod tests {
         })
     }
 
-    fn shared(texts: &mut StringInterner, name: &str) -> Arc<Description> {
+    fn shared(interner: &mut StringInterner, name: &str) -> Arc<Description> {
         let mut update = AgentUpdate {
             description: Some(description(name)),
             ..AgentUpdate::default()
         };
-        texts.share_update(&mut update);
+        interner.share_update(&mut update);
         update.description.unwrap()
     }
 
     #[test]
     fn repeated_strings_are_shared_and_records_stay_equal() {
-        let mut texts = StringInterner::default();
-        let one = shared(&mut texts, "a");
-        let two = shared(&mut texts, "b");
+        let mut interner = StringInterner::default();
+        let one = shared(&mut interner, "a");
+        let two = shared(&mut interner, "b");
         assert_eq!(*two, *description("b"));
         assert!(Arc::ptr_eq(&one.agent_type, &two.agent_type));
         assert!(Arc::ptr_eq(&one.labels[0].key, &two.labels[0].key));
@@ -149,15 +149,15 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_by_the_number_of_slots() {
-        let mut texts = StringInterner::default();
+        let mut interner = StringInterner::default();
         for number in 0..3 * SLOTS {
-            shared(&mut texts, &format!("host-{number}"));
+            shared(&mut interner, &format!("host-{number}"));
         }
-        assert_eq!(texts.slots.len(), SLOTS);
+        assert_eq!(interner.slots.len(), SLOTS);
         let long = "x".repeat(BYTES_MAX + 1);
-        shared(&mut texts, &long);
+        shared(&mut interner, &long);
         assert!(
-            texts
+            interner
                 .slots
                 .iter()
                 .flatten()

@@ -1,4 +1,4 @@
-//! The records of rollouts: each describes one change of what a group runs.
+//! The records of rollouts: each describes one change of the version that a group runs.
 //!
 //! [`super::Rollout`] and the group's threshold determine which agents get a version. A record names the agents that go
 //! first, and can stop offers. Records are kept when their agents and groups are removed.
@@ -34,7 +34,7 @@ pub struct RolloutRecord {
     pub reason: Arc<str>,
     /// Wall time of the last change of state.
     pub changed_ms: u64,
-    /// Deadline time of the last change of state.
+    /// Fleet time of the last change of state.
     pub changed_at_ms: u64,
     /// The progress.
     pub counts: RolloutCounts,

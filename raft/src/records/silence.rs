@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Fence;
 
-/// An agent that is known to heartbeat or poll has sent nothing for more than one heartbeat window.
+/// Records that an agent which normally sends heartbeats or polls has sent nothing for over one heartbeat window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
     /// The session in which the agent fell silent. The row has no meaning after this session has ended.

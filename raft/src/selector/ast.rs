@@ -18,7 +18,7 @@ pub const VALUES_MAX: usize = 256;
 /// The maximum length of a pattern. Matching takes at most pattern × value steps.
 pub const PATTERN_BYTES_MAX: usize = 128;
 /// The maximum number of nodes: all terms, each with a `!` or parentheses on every level above.
-const STEPS_MAX: usize = TERMS_MAX * DEPTH_MAX;
+const NODES_MAX: usize = TERMS_MAX * DEPTH_MAX;
 
 /// An expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,23 +108,23 @@ pub struct InvalidTree;
 
 impl From<Expr> for Vec<EncodedNode> {
     fn from(expr: Expr) -> Self {
-        let mut steps = Vec::new();
-        flatten(expr, &mut steps);
-        steps
+        let mut nodes = Vec::new();
+        flatten(expr, &mut nodes);
+        nodes
     }
 }
 
-fn flatten(expr: Expr, steps: &mut Vec<EncodedNode>) {
-    let (step, children) = match expr {
+fn flatten(expr: Expr, nodes: &mut Vec<EncodedNode>) {
+    let (node, children) = match expr {
         Expr::Everyone => (EncodedNode::Everyone, Vec::new()),
         Expr::Term(term) => (EncodedNode::Term(term), Vec::new()),
         Expr::Not(child) => (EncodedNode::Not, vec![*child]),
         Expr::And(children) => (EncodedNode::And(count(&children)), children),
         Expr::Or(children) => (EncodedNode::Or(count(&children)), children),
     };
-    steps.push(step);
+    nodes.push(node);
     for child in children {
-        flatten(child, steps);
+        flatten(child, nodes);
     }
 }
 
@@ -166,17 +166,17 @@ impl Term {
 impl TryFrom<Vec<EncodedNode>> for Expr {
     type Error = InvalidTree;
 
-    fn try_from(steps: Vec<EncodedNode>) -> Result<Self, InvalidTree> {
-        let leaves = steps
+    fn try_from(nodes: Vec<EncodedNode>) -> Result<Self, InvalidTree> {
+        let leaves = nodes
             .iter()
-            .filter(|step| matches!(step, EncodedNode::Term(_) | EncodedNode::Everyone))
+            .filter(|node| matches!(node, EncodedNode::Term(_) | EncodedNode::Everyone))
             .count();
-        if leaves > TERMS_MAX || steps.len() > STEPS_MAX {
+        if leaves > TERMS_MAX || nodes.len() > NODES_MAX {
             return Err(InvalidTree);
         }
-        let mut steps = steps.into_iter();
-        let expr = decode_tree(&mut steps, DEPTH_MAX)?;
-        if steps.next().is_some() {
+        let mut nodes = nodes.into_iter();
+        let expr = decode_tree(&mut nodes, DEPTH_MAX)?;
+        if nodes.next().is_some() {
             Err(InvalidTree)
         } else {
             Ok(expr)
@@ -185,29 +185,29 @@ impl TryFrom<Vec<EncodedNode>> for Expr {
 }
 
 fn decode_tree(
-    steps: &mut std::vec::IntoIter<EncodedNode>,
+    nodes: &mut std::vec::IntoIter<EncodedNode>,
     depth_left: usize,
 ) -> Result<Expr, InvalidTree> {
     let depth_left = depth_left.checked_sub(1).ok_or(InvalidTree)?;
-    Ok(match steps.next().ok_or(InvalidTree)? {
+    Ok(match nodes.next().ok_or(InvalidTree)? {
         EncodedNode::Everyone => Expr::Everyone,
         EncodedNode::Term(term) if is_valid(&term) => Expr::Term(term),
         EncodedNode::Term(_) => return Err(InvalidTree),
-        EncodedNode::Not => Expr::Not(Box::new(decode_tree(steps, depth_left)?)),
-        EncodedNode::And(count) => Expr::And(children(steps, depth_left, count)?),
-        EncodedNode::Or(count) => Expr::Or(children(steps, depth_left, count)?),
+        EncodedNode::Not => Expr::Not(Box::new(decode_tree(nodes, depth_left)?)),
+        EncodedNode::And(count) => Expr::And(children(nodes, depth_left, count)?),
+        EncodedNode::Or(count) => Expr::Or(children(nodes, depth_left, count)?),
     })
 }
 
 fn children(
-    steps: &mut std::vec::IntoIter<EncodedNode>,
+    nodes: &mut std::vec::IntoIter<EncodedNode>,
     depth_left: usize,
     count: u32,
 ) -> Result<Vec<Expr>, InvalidTree> {
     if count < 2 {
         return Err(InvalidTree);
     }
-    (0..count).map(|_| decode_tree(steps, depth_left)).collect()
+    (0..count).map(|_| decode_tree(nodes, depth_left)).collect()
 }
 
 fn is_valid(term: &Term) -> bool {

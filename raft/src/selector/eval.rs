@@ -61,7 +61,7 @@ pub(super) fn by_server_labels(
 fn evaluate(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
     match expr {
         Expr::Everyone => Some(true),
-        Expr::Term(one) => term(one),
+        Expr::Term(item) => term(item),
         Expr::Not(child) => evaluate(child, term).map(|result| !result),
         Expr::And(children) => all(children.iter().map(|child| evaluate(child, term))),
         Expr::Or(children) => {
@@ -91,10 +91,14 @@ fn evaluate_term(term: &Term, agent: &AgentRecord) -> Option<bool> {
 fn holds(test: &Test, value: Option<&str>) -> bool {
     match test {
         Test::Exists => value.is_some(),
-        Test::Is(wanted) => value == Some(&**wanted),
-        Test::IsNot(wanted) => value != Some(&**wanted),
-        Test::In(wanted) => value.is_some_and(|value| wanted.iter().any(|one| **one == *value)),
-        Test::NotIn(wanted) => value.is_none_or(|value| wanted.iter().all(|one| **one != *value)),
+        Test::Is(expected) => value == Some(&**expected),
+        Test::IsNot(expected) => value != Some(&**expected),
+        Test::In(expected) => {
+            value.is_some_and(|value| expected.iter().any(|item| **item == *value))
+        }
+        Test::NotIn(expected) => {
+            value.is_none_or(|value| expected.iter().all(|item| **item != *value))
+        }
         Test::Like(pattern) => value.is_some_and(|value| like(pattern, value)),
     }
 }
@@ -143,14 +147,14 @@ fn like(pattern: &Arc<str>, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
     let mut star = None;
     loop {
-        let (wanted, mut rest) = (pattern.clone().next(), text.clone());
+        let (expected, mut rest) = (pattern.clone().next(), text.clone());
         let letter = rest.next();
-        match (wanted, letter) {
+        match (expected, letter) {
             (Some('*'), _) => {
                 pattern.next();
                 star = Some((pattern.clone(), text.clone()));
             }
-            (Some(wanted), Some(letter)) if wanted == '?' || wanted == letter => {
+            (Some(expected), Some(letter)) if expected == '?' || expected == letter => {
                 pattern.next();
                 text = rest;
             }

@@ -50,7 +50,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
     }
     let mut parser = ExprParser {
         tokens: tokens(text)?,
-        at: 0,
+        position: 0,
         end: text.len(),
         terms: 0,
         depth: 0,
@@ -129,7 +129,7 @@ pub(super) fn is_key(letter: char) -> bool {
 
 struct ExprParser {
     tokens: Vec<(Lexeme, Range<usize>)>,
-    at: usize,
+    position: usize,
     end: usize,
     terms: usize,
     depth: usize,
@@ -137,19 +137,19 @@ struct ExprParser {
 
 impl ExprParser {
     fn peek(&self) -> Option<&Lexeme> {
-        self.tokens.get(self.at).map(|(token, _)| token)
+        self.tokens.get(self.position).map(|(token, _)| token)
     }
 
     /// The offset of the next token.
     fn offset(&self) -> usize {
         self.tokens
-            .get(self.at)
+            .get(self.position)
             .map_or(self.end, |(_, span)| span.start)
     }
 
     fn take(&mut self, wanted: &Lexeme) -> bool {
         let found = self.peek() == Some(wanted);
-        self.at += usize::from(found);
+        self.position += usize::from(found);
         found
     }
 
@@ -160,7 +160,7 @@ impl ExprParser {
         let mut or = None;
         while self.peek() == Some(&Lexeme::Or) {
             or = Some(self.offset());
-            self.at += 1;
+            self.position += 1;
             children.push(self.conjunction(&mut comma)?);
         }
         if let (Some(comma), Some(_)) = (comma, or) {
@@ -236,7 +236,7 @@ impl ExprParser {
             Some(_) => return fail(offset, "expected a key, `!`, `(` or `*`"),
             None => return fail(offset, "expected a key, `!`, `(` or `*` before the end"),
         };
-        self.at += 1;
+        self.position += 1;
         self.terms += 1;
         if self.terms > TERMS_MAX {
             return fail(offset, "a selector has at most 64 comparisons");
@@ -246,7 +246,7 @@ impl ExprParser {
         };
         if let Some(prefixed) = self.prefixed() {
             key = prefixed;
-            self.at += 1;
+            self.position += 1;
         }
         let test = self.test()?;
         Ok(Expr::Term(Term { key, test }))
@@ -255,10 +255,11 @@ impl ExprParser {
     /// Parses `reported."KEY"` or `server."KEY"` after the first word was consumed. There is no space before the
     /// quote.
     fn prefixed(&self) -> Option<Key> {
-        let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.at.checked_sub(1)?)? else {
+        let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.position.checked_sub(1)?)?
+        else {
             return None;
         };
-        let (Lexeme::Quoted(key), key_span) = self.tokens.get(self.at)? else {
+        let (Lexeme::Quoted(key), key_span) = self.tokens.get(self.position)? else {
             return None;
         };
         if prefix_span.end != key_span.start {
@@ -302,13 +303,13 @@ impl ExprParser {
             Some(Lexeme::Word(text) | Lexeme::Quoted(text)) => Arc::from(text.as_str()),
             _ => return fail(self.offset(), "expected a value; the empty one is `\"\"`"),
         };
-        self.at += 1;
+        self.position += 1;
         Ok(value)
     }
 
     /// Parses `in (a, b)`, starting with the word before the parenthesis.
     fn list(&mut self) -> Result<Vec<Arc<str>>, SelectorError> {
-        self.at += 1;
+        self.position += 1;
         if !self.take(&Lexeme::Open) {
             return fail(self.offset(), "expected `(` and a list of values");
         }

@@ -52,7 +52,7 @@ fn selects(text: &str, agent: &AgentRecord) -> bool {
 #[test]
 fn comparisons_match_as_documented() {
     let agent = agent(&[("env", "prod"), ("empty", "")], &[("team", "core")]);
-    for yes in [
+    for matching in [
         "*",
         "env",
         "env=prod",
@@ -77,9 +77,9 @@ fn comparisons_match_as_documented() {
         "agent_version=~0.150.*",
         "name=~'web-?'",
     ] {
-        assert!(selects(yes, &agent), "{yes}");
+        assert!(selects(matching, &agent), "{matching}");
     }
-    for no in [
+    for not_matching in [
         "!env",
         "env=dev",
         "env=PROD",
@@ -93,7 +93,7 @@ fn comparisons_match_as_documented() {
         "name=~'?web-1'",
         "env='prod '",
     ] {
-        assert!(!selects(no, &agent), "{no}");
+        assert!(!selects(not_matching, &agent), "{not_matching}");
     }
 }
 
@@ -160,7 +160,7 @@ fn a_label_that_may_have_been_cut_is_unknown() {
     description.labels.push(Label::cut("long".into()));
     description.truncated = true;
     agent.description = Arc::new(description);
-    for yes in [
+    for matching in [
         "*",
         "env=prod",
         "env!=dev",
@@ -172,9 +172,9 @@ fn a_label_that_may_have_been_cut_is_unknown() {
         "legacy || env",
         "!(legacy && !env)",
     ] {
-        assert!(selects(yes, &agent), "{yes}");
+        assert!(selects(matching, &agent), "{matching}");
     }
-    for no in [
+    for not_matching in [
         "!legacy",
         "!long",
         "legacy!=x",
@@ -187,7 +187,7 @@ fn a_label_that_may_have_been_cut_is_unknown() {
         "!(legacy && env)",
         "env=dev || legacy!=x",
     ] {
-        assert!(!selects(no, &agent), "{no}");
+        assert!(!selects(not_matching, &agent), "{not_matching}");
     }
 }
 
@@ -235,11 +235,14 @@ fn an_agent_without_a_description_never_matches() {
 #[test]
 fn patterns_match_whole_values() {
     let agent = agent(&[("v", "aXbXc"), ("u", "äöü"), ("s", "a*b")], &[]);
-    for yes in ["a*c", "*", "a*X*c", "?X?X?", "*c", "a*", "aXbXc", "**X**"] {
-        assert!(selects(&format!("v=~\"{yes}\""), &agent), "{yes}");
+    for matching in ["a*c", "*", "a*X*c", "?X?X?", "*c", "a*", "aXbXc", "**X**"] {
+        assert!(selects(&format!("v=~\"{matching}\""), &agent), "{matching}");
     }
-    for no in ["a", "a*b", "?", "", "*d", "b*", "aXbXc?"] {
-        assert!(!selects(&format!("v=~\"{no}\""), &agent), "{no}");
+    for not_matching in ["a", "a*b", "?", "", "*d", "b*", "aXbXc?"] {
+        assert!(
+            !selects(&format!("v=~\"{not_matching}\""), &agent),
+            "{not_matching}"
+        );
     }
     assert!(selects("u=~\"??ü\", s=\"a*b\", s=a*b", &agent));
     assert!(!selects("v=a*c", &agent), "`=` does not support patterns");
@@ -327,15 +330,15 @@ fn text() -> impl Strategy<Value = String> {
         let several = prop::collection::vec(inner.clone(), 1..4);
         prop_oneof![
             (several, 0..3_usize).prop_map(|(all, kind)| {
-                let between = ["||", "&&", ","][kind];
-                format!("({})", all.join(between))
+                let separator = ["||", "&&", ","][kind];
+                format!("({})", all.join(separator))
             }),
             inner.prop_map(|one| format!("!({one})")),
         ]
     })
 }
 
-fn steps(expr: &Expr) -> Vec<EncodedNode> {
+fn encode(expr: &Expr) -> Vec<EncodedNode> {
     expr.clone().into()
 }
 
@@ -354,7 +357,7 @@ proptest! {
     fn every_parsed_selector_can_be_encoded_and_decoded(text in text()) {
         let Ok(selector) = Selector::parse(&text) else { return Ok(()) };
         prop_assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
-        let decoded = Expr::try_from(steps(selector.expr()));
+        let decoded = Expr::try_from(encode(selector.expr()));
         prop_assert_eq!(decoded.as_ref(), Ok(selector.expr()));
     }
 
@@ -369,7 +372,7 @@ proptest! {
     fn random_symbols_parse_or_fail_at_a_valid_offset(text in "[a-c!=~&|(),*?\"' in]{0,60}") {
         match Selector::parse(&text) {
             Ok(selector) => {
-                let decoded = Expr::try_from(steps(selector.expr()));
+                let decoded = Expr::try_from(encode(selector.expr()));
                 prop_assert_eq!(decoded.as_ref(), Ok(selector.expr()));
                 selector.matches(&agent(&[("a", "b")], &[]));
             }
@@ -391,7 +394,7 @@ fn the_longest_texts_are_within_the_limit_of_the_log() {
     for text in [lists, nots] {
         let selector = Selector::parse(&text).expect("within the limits");
         assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
-        let decoded = Expr::try_from(steps(selector.expr()));
+        let decoded = Expr::try_from(encode(selector.expr()));
         assert_eq!(decoded.as_ref(), Ok(selector.expr()));
     }
 }
@@ -406,7 +409,7 @@ fn encoded_trees_without_a_corresponding_text_are_rejected() {
     };
     let everyone = || EncodedNode::Everyone;
     let deep = std::iter::repeat_n(EncodedNode::Not, DEPTH_MAX).chain([everyone()]);
-    for steps in [
+    for encoded in [
         vec![],
         vec![EncodedNode::Not],
         vec![EncodedNode::And(2), everyone()],
@@ -421,6 +424,6 @@ fn encoded_trees_without_a_corresponding_text_are_rejected() {
             .chain(std::iter::repeat_n(everyone(), 100))
             .collect(),
     ] {
-        assert_eq!(Expr::try_from(steps), Err(InvalidTree));
+        assert_eq!(Expr::try_from(encoded), Err(InvalidTree));
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Clocks {
     boot_us: u64,
     /// How long the node was suspended. `CLOCK_MONOTONIC` does not include this time.
     suspended_us: u64,
-    wall_off_ms: i64,
+    wall_offset_ms: i64,
 }
 
 impl Clocks {
@@ -55,12 +55,12 @@ impl Clocks {
             rate_ppm,
             boot_us: rng.within(1, 1_000_000_000),
             suspended_us: 0,
-            wall_off_ms: 1_700_000_000_000,
+            wall_offset_ms: 1_700_000_000_000,
         }
     }
 
     /// Advances the clocks.
-    pub(crate) fn pass(&mut self, ms: u64, suspended: bool) {
+    pub(crate) fn advance(&mut self, ms: u64, suspended: bool) {
         let passed_us = ms * self.rate_ppm / 1_000;
         self.boot_us += passed_us;
         if suspended {
@@ -69,7 +69,7 @@ impl Clocks {
     }
 
     pub(crate) fn jump_wall(&mut self, by_ms: i64) {
-        self.wall_off_ms += by_ms;
+        self.wall_offset_ms += by_ms;
     }
 
     pub(crate) fn boot_ms(&self) -> u64 {
@@ -81,6 +81,6 @@ impl Clocks {
     }
 
     pub(crate) fn wall_ms(&self) -> u64 {
-        self.boot_ms().saturating_add_signed(self.wall_off_ms)
+        self.boot_ms().saturating_add_signed(self.wall_offset_ms)
     }
 }

@@ -20,6 +20,7 @@ pub(crate) enum Waiter {
     Write(&'static str, u64),
 }
 
+/// An entry that the leader has timestamped but not yet committed.
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) commit_at: u64,
@@ -31,9 +32,9 @@ pub(crate) struct Pending {
 
 /// How fleet time is computed: as in production, or with a disabled rule.
 #[derive(Debug)]
-enum Stamps {
-    Ours(Stamper),
-    /// The clock without corrections, which here is the wall clock.
+enum TimeSource {
+    Production(Stamper),
+    /// Follows the wall clock of the leader, including its forward jumps.
     Wall {
         base_ms: u64,
         base_wall_ms: u64,
@@ -50,40 +51,40 @@ enum Stamps {
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) node: usize,
-    stamps: Stamps,
+    time_source: TimeSource,
     pub(crate) renewals: Vec<(usize, Epoch, RenewalStart)>,
     pub(crate) next_tick_ms: u64,
     pub(crate) pending: VecDeque<Pending>,
 }
 
 impl Leader {
-    /// Starts a leadership. `clock_ms` was read after all earlier entries were applied.
+    /// Makes `node` the leader. `clock_ms` must be read after all earlier entries were applied.
     pub(crate) fn new(
         node: usize,
         fleet_ms: u64,
         clock_ms: u64,
         disabled_rule: DisabledRule,
     ) -> Self {
-        let stamps = match disabled_rule {
-            DisabledRule::Rebase => Stamps::Clamped {
+        let time_source = match disabled_rule {
+            DisabledRule::Rebase => TimeSource::Clamped {
                 base_ms: fleet_ms,
                 base_boot_ms: clock_ms,
                 last_ms: fleet_ms,
             },
-            DisabledRule::BootStamps => Stamps::Wall {
+            DisabledRule::LeaderBootTime => TimeSource::Wall {
                 base_ms: fleet_ms,
                 base_wall_ms: clock_ms,
                 last_ms: fleet_ms,
             },
             DisabledRule::Nothing
             | DisabledRule::Margin
-            | DisabledRule::SentTime
-            | DisabledRule::BootTime
-            | DisabledRule::Fences => Stamps::Ours(Stamper::new(fleet_ms, clock_ms)),
+            | DisabledRule::CountFromRequest
+            | DisabledRule::HolderBootTime
+            | DisabledRule::Fences => TimeSource::Production(Stamper::new(fleet_ms, clock_ms)),
         };
         Self {
             node,
-            stamps,
+            time_source,
             renewals: Vec::new(),
             next_tick_ms: 0,
             pending: VecDeque::new(),
@@ -91,35 +92,35 @@ impl Leader {
     }
 
     fn stamp(&mut self, clock_ms: u64) -> u64 {
-        match &mut self.stamps {
-            Stamps::Ours(stamper) => stamper.stamp(clock_ms),
-            Stamps::Wall {
+        match &mut self.time_source {
+            TimeSource::Production(stamper) => stamper.stamp(clock_ms),
+            TimeSource::Wall {
                 base_ms,
                 base_wall_ms,
                 last_ms,
             } => {
-                let passed = *base_ms + clock_ms.saturating_sub(*base_wall_ms);
-                *last_ms = passed.max(*last_ms);
+                let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_wall_ms);
+                *last_ms = unclamped_ms.max(*last_ms);
                 *last_ms
             }
-            Stamps::Clamped {
+            TimeSource::Clamped {
                 base_ms,
                 base_boot_ms,
                 last_ms,
             } => {
-                let passed = *base_ms + clock_ms.saturating_sub(*base_boot_ms);
-                *last_ms = passed.clamp(*last_ms, *last_ms + STEP_MAX_MS);
+                let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_boot_ms);
+                *last_ms = unclamped_ms.clamp(*last_ms, *last_ms + STEP_MAX_MS);
                 *last_ms
             }
         }
     }
 
-    /// Assigns the time of a proposal. Proposals are committed in order, after at least `takes_ms`.
+    /// Timestamps a proposal and queues it. Proposals are committed in order, after at least `commit_delay_ms`.
     pub(crate) fn propose(
         &mut self,
         now: u64,
         clock_ms: u64,
-        takes_ms: u64,
+        commit_delay_ms: u64,
         proposal: Proposal,
         waiter: Waiter,
     ) {
@@ -141,9 +142,9 @@ impl Leader {
             },
             proposal,
         };
-        let last = self.pending.back().map_or(0, |last| last.commit_at);
+        let last_commit_at = self.pending.back().map_or(0, |last| last.commit_at);
         self.pending.push_back(Pending {
-            commit_at: last.max(now + takes_ms),
+            commit_at: last_commit_at.max(now + commit_delay_ms),
             stamped_at: now,
             entry,
             waiter,
@@ -154,7 +155,7 @@ impl Leader {
     pub(crate) fn tick(&mut self, ttl_ms: u64) -> (Proposal, Waiter) {
         let waiting = std::mem::take(&mut self.renewals);
         let renewals = waiting.iter();
-        let renewals = renewals.map(|(node, epoch, _)| (id(*node), *epoch));
+        let renewals = renewals.map(|(node, epoch, _)| (node_id(*node), *epoch));
         let tick = Proposal::Tick {
             ttl_ms,
             renewals: renewals.collect(),
@@ -163,6 +164,6 @@ impl Leader {
     }
 }
 
-pub(crate) fn id(node: usize) -> NodeId {
+pub(crate) fn node_id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }

@@ -13,7 +13,7 @@ use ampora_raft::proposal::{Entry, NodeBatch, Proposal, SessionOp};
 use ampora_raft::time::RenewalStart;
 
 use crate::clocks::Rng;
-use crate::leader::{Leader, Pending, Waiter, id};
+use crate::leader::{Leader, Pending, Waiter, node_id};
 use crate::nodes::{Node, Resource};
 
 pub(crate) const TTL_MS: u64 = 9_000;
@@ -25,25 +25,25 @@ const NODES: usize = 5;
 const AGENTS: u64 = 6;
 const LEASES: [&str; 2] = ["rollout", "retention"];
 /// No failures occur after this time.
-const HEALED_MS: u64 = 60_000;
-/// By this time, everything must have an owner again: it allows for an election, a TTL, a lock delay and some
-/// retries.
+const FAULTS_END_MS: u64 = 60_000;
+/// The end of the simulation, when every resource must have an owner again. The time after the last failure covers an
+/// election, a TTL, a lock delay and some retries.
 const END_MS: u64 = 90_000;
 
-/// The safety rule that is disabled.
+/// The safety rule that a simulation disables. Each variant describes the rule as it holds in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DisabledRule {
     Nothing,
-    /// Fleet time follows boot time.
-    BootStamps,
+    /// Fleet time follows the leader's boot time, not its wall clock.
+    LeaderBootTime,
     /// Fleet time does not catch up after a stall.
     Rebase,
     /// The holder does not use the last part of its TTL.
     Margin,
     /// The lease is counted from the start of its renewal.
-    SentTime,
+    CountFromRequest,
     /// The clock of the holder continues during suspend.
-    BootTime,
+    HolderBootTime,
     /// Writes under a lease carry its fence.
     Fences,
 }
@@ -51,33 +51,35 @@ pub(crate) enum DisabledRule {
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Violation {
-    /// I1: two nodes act as the owner of the same object.
-    TwoAct,
-    /// I2: a write was accepted with an older fence than a previous one.
+    /// I1: two nodes act as the owner of the same resource.
+    TwoOwners,
+    /// I2: a write was accepted with an older fence than an earlier write.
     StaleWrite,
     /// I3: two replicas differ at the same index.
     ReplicasDiffer,
     /// I4: a node was marked dead while its lease was valid by its own clock.
     DeadWhileValid,
-    /// I5: an object had no owner long after the last failure.
+    /// I5: a resource had no owner, or a node was not live, long after the last failure.
     NotHealed,
     /// I6: fleet time decreased, or ran faster than all clocks.
-    TimeRuns,
+    InvalidFleetTime,
 }
 
+/// A request to the leader, or its response. A `usize` is the index of the requesting node.
 #[derive(Debug)]
 enum Message {
     Renew(usize, Epoch, RenewalStart),
     Propose(Proposal, Waiter),
     Claim(usize, Epoch, Vec<SessionOp>),
     Registered(usize, Epoch),
+    /// The response to a renewal. The flag is `false` if the node was fenced.
     Renewed(usize, Epoch, RenewalStart, bool),
     Granted(usize, Epoch, Vec<(Resource, Fence)>),
 }
 
 impl Message {
     /// The recipient; `None` for the current leader.
-    fn to(&self) -> Option<usize> {
+    fn recipient(&self) -> Option<usize> {
         match self {
             Self::Renew(..) | Self::Propose(..) | Self::Claim(..) => None,
             Self::Registered(to, ..) | Self::Renewed(to, ..) | Self::Granted(to, ..) => Some(*to),
@@ -89,23 +91,31 @@ pub(crate) struct World {
     rng: Rng,
     drift_ppm: u64,
     disabled_rule: DisabledRule,
-    /// The frequency of failures, in tenths. With few of them, leases can expire undisturbed.
+    /// Scales the probability of each failure, in tenths. At a low rate, leases can expire undisturbed.
     fault_rate: u64,
+    /// True time in milliseconds, which no node can observe.
     now: u64,
     nodes: Vec<Node>,
     leader: Option<Leader>,
-    unheard_since: Option<(u64, u64)>,
+    /// While no leader is reachable: the time at which the outage began, and the election timeout.
+    election_timer: Option<(u64, u64)>,
+    /// Messages in flight, ordered by arrival time and then by the order in which they were scheduled.
     messages: BTreeMap<(u64, u64), Message>,
-    sent: u64,
+    /// The number of messages scheduled so far.
+    message_count: u64,
     fleet: Fleet,
     index: u64,
+    /// A second copy of the fleet, which applies the log later.
     replica: Fleet,
-    behind: VecDeque<(u64, Entry)>,
-    /// The smallest distance of fleet time behind the fastest clock.
-    slack_us: i64,
-    written: BTreeMap<&'static str, u64>,
-    given_up: BTreeSet<(Resource, Fence)>,
-    broken: BTreeMap<Violation, usize>,
+    /// Committed entries that `replica` has not applied yet.
+    replica_backlog: VecDeque<(u64, Entry)>,
+    /// The lowest value so far of fleet time minus the time of the fastest possible clock.
+    min_time_offset_us: i64,
+    /// The fence of the last accepted write under each named lease.
+    last_write_fences: BTreeMap<&'static str, u64>,
+    /// Grants that their nodes have released. A late response must not restore them.
+    released: BTreeSet<(Resource, Fence)>,
+    violations: BTreeMap<Violation, usize>,
 }
 
 impl World {
@@ -121,17 +131,17 @@ impl World {
             now: 0,
             nodes,
             leader: None,
-            unheard_since: None,
+            election_timer: None,
             messages: BTreeMap::new(),
-            sent: 0,
+            message_count: 0,
             fleet: Fleet::default(),
             index: 0,
             replica: Fleet::default(),
-            behind: VecDeque::new(),
-            slack_us: i64::MAX,
-            written: BTreeMap::new(),
-            given_up: BTreeSet::new(),
-            broken: BTreeMap::new(),
+            replica_backlog: VecDeque::new(),
+            min_time_offset_us: i64::MAX,
+            last_write_fences: BTreeMap::new(),
+            released: BTreeSet::new(),
+            violations: BTreeMap::new(),
         }
     }
 
@@ -141,17 +151,17 @@ impl World {
             self.now += STEP_MS;
             for node in &mut self.nodes {
                 let suspended = !node.is_awake(self.now);
-                node.clocks.pass(STEP_MS, suspended);
+                node.clocks.advance(STEP_MS, suspended);
             }
-            if self.now < HEALED_MS {
+            if self.now < FAULTS_END_MS {
                 self.inject_faults();
             }
-            self.elect();
-            self.deliver();
-            self.lead();
-            self.commit();
+            self.elect_if_needed();
+            self.deliver_due_messages();
+            self.tick_if_due();
+            self.commit_due_entries();
             for node in 0..NODES {
-                self.live(node);
+                self.step_node(node);
             }
             self.check_owners();
             if self.rng.chance(2_000) {
@@ -160,16 +170,17 @@ impl World {
         }
         self.compare_replicas();
         self.check_healed();
-        self.broken
+        self.violations
     }
 
-    fn record_violation(&mut self, broken: Violation) {
-        *self.broken.entry(broken).or_default() += 1;
+    fn record_violation(&mut self, violation: Violation) {
+        *self.violations.entry(violation).or_default() += 1;
     }
 
-    fn clock_of_stamps(&self, node: usize) -> u64 {
+    /// Reads the clock from which `node` derives fleet time when it leads.
+    fn leader_clock_ms(&self, node: usize) -> u64 {
         let clocks = &self.nodes[node].clocks;
-        if self.disabled_rule == DisabledRule::BootStamps {
+        if self.disabled_rule == DisabledRule::LeaderBootTime {
             clocks.wall_ms()
         } else {
             clocks.boot_ms()
@@ -181,9 +192,9 @@ impl World {
         reachable.collect()
     }
 
-    /// Lets the leader assign the time of a proposal.
+    /// Submits a proposal to the leader, which timestamps it. Without a leader, the proposal is lost.
     fn propose(&mut self, proposal: Proposal, waiter: Waiter) {
-        let takes_ms = if self.rng.chance(20_000) {
+        let commit_delay_ms = if self.rng.chance(20_000) {
             self.rng.within(500, 4_000)
         } else {
             self.rng.within(5, 150)
@@ -191,71 +202,73 @@ impl World {
         let Some(node) = self.leader.as_ref().map(|leader| leader.node) else {
             return;
         };
-        let clock_ms = self.clock_of_stamps(node);
+        let clock_ms = self.leader_clock_ms(node);
         if let Some(leader) = &mut self.leader {
-            leader.propose(self.now, clock_ms, takes_ms, proposal, waiter);
+            leader.propose(self.now, clock_ms, commit_delay_ms, proposal, waiter);
         }
     }
 
-    fn post(&mut self, delay_ms: u64, message: Message) {
-        self.sent += 1;
+    /// Schedules a message to arrive after `delay_ms`.
+    fn schedule_message(&mut self, delay_ms: u64, message: Message) {
+        self.message_count += 1;
         self.messages
-            .insert((self.now + delay_ms, self.sent), message);
+            .insert((self.now + delay_ms, self.message_count), message);
     }
 
-    /// Sends a message from a node. It is lost if the node is isolated.
+    /// Sends a message from a node. The message is lost if the node is unreachable, and sometimes at random.
     fn send(&mut self, from: usize, message: Message) {
-        let lost = self.now < HEALED_MS && self.rng.chance(20_000);
+        let lost = self.now < FAULTS_END_MS && self.rng.chance(20_000);
         if self.nodes[from].is_reachable(self.now) && !lost {
             let delay_ms = self.rng.within(1, 300);
-            self.post(delay_ms, message);
+            self.schedule_message(delay_ms, message);
         }
     }
 
-    fn deliver(&mut self) {
+    /// Delivers the messages that are due. A suspended node receives them when it resumes; an isolated node loses them.
+    fn deliver_due_messages(&mut self) {
         let later = self.messages.split_off(&(self.now + 1, 0));
         let due = std::mem::replace(&mut self.messages, later);
         for message in due.into_values() {
             let to = message
-                .to()
+                .recipient()
                 .or(self.leader.as_ref().map(|leader| leader.node));
             let Some(to) = to else {
                 continue;
             };
             let node = &self.nodes[to];
             if !node.is_awake(self.now) {
-                let until = node.suspended_until - self.now + 1;
-                self.post(until, message);
+                let delay_ms = node.suspended_until - self.now + 1;
+                self.schedule_message(delay_ms, message);
             } else if node.is_reachable(self.now) {
-                self.arrive(message);
+                self.handle_message(message);
             }
         }
     }
 
-    fn arrive(&mut self, message: Message) {
+    fn handle_message(&mut self, message: Message) {
         match message {
             Message::Renew(from, epoch, sent) => {
                 if let Some(leader) = &mut self.leader {
-                    leader.renewals.retain(|(known, ..)| *known != from);
+                    leader.renewals.retain(|(node, ..)| *node != from);
                     leader.renewals.push((from, epoch, sent));
                 }
             }
             Message::Propose(proposal, waiter) => self.propose(proposal, waiter),
             Message::Claim(from, epoch, ops) => self.propose_batch(from, epoch, ops),
-            Message::Registered(to, epoch) => self.nodes[to].begin(Some(epoch)),
+            Message::Registered(to, epoch) => self.nodes[to].reset_epoch(Some(epoch)),
             Message::Renewed(to, epoch, sent, live) => {
                 let node = &mut self.nodes[to];
                 if node.epoch == Some(epoch) && live {
-                    node.answered(sent, self.disabled_rule);
+                    node.finish_renewal(sent, self.disabled_rule);
                 } else if node.epoch == Some(epoch) {
-                    node.begin(None);
+                    node.reset_epoch(None);
                 }
             }
             Message::Granted(to, epoch, granted) => {
                 let node = &mut self.nodes[to];
                 if node.epoch == Some(epoch) {
-                    let kept = |given: &(Resource, Fence)| !self.given_up.contains(given);
-                    node.owns.extend(granted.into_iter().filter(kept));
+                    let is_held = |grant: &(Resource, Fence)| !self.released.contains(grant);
+                    node.owns.extend(granted.into_iter().filter(is_held));
                 }
             }
         }
@@ -272,18 +285,18 @@ impl World {
             | SessionOp::Enroll { .. } => None,
         });
         let waiter = Waiter::Claims(from, epoch, uids.collect());
-        let last = self.fleet.node(id(from)).map_or(0, |node| node.batch);
+        let last_batch = self.fleet.node(node_id(from)).map_or(0, |node| node.batch);
         let batch = NodeBatch {
-            node: id(from),
+            node: node_id(from),
             epoch,
-            number: last + 1,
+            number: last_batch + 1,
             agents_max: u32::MAX,
             ops,
         };
         self.propose(Proposal::NodeBatch(batch), waiter);
     }
 
-    fn lead(&mut self) {
+    fn tick_if_due(&mut self) {
         let Some(leader) = &mut self.leader else {
             return;
         };
@@ -295,18 +308,19 @@ impl World {
         }
     }
 
-    fn commit(&mut self) {
+    /// Commits and applies the entries that are due, if the leader reaches a majority.
+    fn commit_due_entries(&mut self) {
         loop {
             let reachable = self.reachable();
-            let majority = reachable.len() * 2 > NODES;
-            let Some(leader) = self.leader.as_mut().filter(|_| majority) else {
+            let has_majority = reachable.len() * 2 > NODES;
+            let Some(leader) = self.leader.as_mut().filter(|_| has_majority) else {
                 return;
             };
-            let due = leader
+            let is_due = leader
                 .pending
                 .front()
                 .is_some_and(|next| next.commit_at <= self.now);
-            if !due || !reachable.contains(&leader.node) {
+            if !is_due || !reachable.contains(&leader.node) {
                 return;
             }
             if let Some(next) = leader.pending.pop_front() {
@@ -325,7 +339,7 @@ impl World {
         let before = self.fleet.clone();
         self.index += 1;
         let outcome = self.fleet.apply(self.index, &entry).outcome;
-        self.behind.push_back((self.index, entry));
+        self.replica_backlog.push_back((self.index, entry));
         self.check_time(&before, stamped_at);
         self.check_deaths(&before);
         self.send_outcome(waiter, outcome);
@@ -336,12 +350,12 @@ impl World {
         match (waiter, outcome) {
             (Waiter::Renewals(renewals), Outcome::Ticked { fenced }) => {
                 for (node, epoch, sent) in renewals {
-                    let live = !fenced.contains(&id(node));
-                    self.post(delay_ms, Message::Renewed(node, epoch, sent, live));
+                    let live = !fenced.contains(&node_id(node));
+                    self.schedule_message(delay_ms, Message::Renewed(node, epoch, sent, live));
                 }
             }
             (Waiter::Registration(node), Outcome::Registered { epoch }) => {
-                self.post(delay_ms, Message::Registered(node, epoch));
+                self.schedule_message(delay_ms, Message::Registered(node, epoch));
             }
             (Waiter::Claims(node, epoch, uids), Outcome::Batch(op_outcomes)) => {
                 let granted = uids.into_iter().zip(op_outcomes);
@@ -355,16 +369,19 @@ impl World {
                     | OpOutcome::NotEnrolled(_) => None,
                 });
                 let granted = granted.collect();
-                self.post(delay_ms, Message::Granted(node, epoch, granted));
+                self.schedule_message(delay_ms, Message::Granted(node, epoch, granted));
             }
             (Waiter::Lease(node, epoch, name), Outcome::Lease { fence }) => {
                 let granted = vec![(Resource::Lease(name), fence)];
-                self.post(delay_ms, Message::Granted(node, epoch, granted));
+                self.schedule_message(delay_ms, Message::Granted(node, epoch, granted));
             }
             (Waiter::Write(..), Outcome::Rejected(Rejection::StaleLease(_))) => {}
             (Waiter::Write(name, fence), _) => {
-                let last = self.written.insert(name, fence).unwrap_or_default();
-                if fence < last {
+                let last_fence = self
+                    .last_write_fences
+                    .insert(name, fence)
+                    .unwrap_or_default();
+                if fence < last_fence {
                     self.record_violation(Violation::StaleWrite);
                 }
             }

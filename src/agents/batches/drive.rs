@@ -20,9 +20,9 @@ use crate::agents::claims::request_full_states;
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
-/// The first delay before a failed batch is retried. It doubles up to [`RETRY_LAST`].
+/// The first delay before a failed batch is retried. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_LAST: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(1);
 
 impl Batcher {
     /// Returns for how many milliseconds the oldest report has been due.
@@ -165,7 +165,7 @@ async fn commit(
                     batch.ops = rest;
                 }
                 tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_LAST);
+                pause = (pause * 2).min(RETRY_MAX);
             }
         }
     }
@@ -190,26 +190,27 @@ fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcom
             .agent_record(uid)
             .and_then(|record| record.session)
     };
-    let is_ours = |held: &Session| held.node == server.proposer.node && held.epoch == epoch;
+    let is_ours =
+        |recorded: &Session| recorded.node == server.proposer.node && recorded.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
         // The caller checks the fleet again on the agent's next message.
         SessionOp::Enroll { .. } => return OpOutcome::NotOwner,
         SessionOp::Report { uid, .. } => {
             return match session(*uid) {
-                Some(held) if is_ours(&held) => OpOutcome::Done,
+                Some(recorded) if is_ours(&recorded) => OpOutcome::Done,
                 Some(_) | None => OpOutcome::NotOwner,
             };
         }
         SessionOp::Release { .. } | SessionOp::Rename { .. } => return OpOutcome::Done,
     };
     match session(uid) {
-        Some(held) if is_ours(&held) => OpOutcome::Granted {
-            fence: held.fence,
+        Some(recorded) if is_ours(&recorded) => OpOutcome::Granted {
+            fence: recorded.fence,
             last_sequence: None,
             created: false,
         },
-        Some(held) => OpOutcome::Conflict(held),
+        Some(recorded) => OpOutcome::Conflict(recorded),
         None => OpOutcome::AgentLimit,
     }
 }

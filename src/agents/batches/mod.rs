@@ -31,7 +31,7 @@ use crate::telemetry::names;
 /// The size at which a batch is closed. One more operation still fits into a log entry.
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 
-/// The most rows that one operation touches: a rename moves a record and its enrollment.
+/// The maximum number of rows that one operation touches: a rename moves a record and its enrollment.
 const ROWS_PER_OP_MAX: usize = 4;
 
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
@@ -314,7 +314,7 @@ impl Batcher {
                 ops: batch,
             };
         }
-        // A node whose log is the bottleneck never waits.
+        // Record the lag here too, because a node whose log is the bottleneck never calls `wait`.
         if now_ms != SHUTDOWN_MS {
             record_lag(queue.reports.next_due_ms(), now_ms);
         }

@@ -1,6 +1,6 @@
 //! Rate limits reported bodies per agent and tracks which files are still referenced.
 //!
-//! For each kind of body, an agent keeps the one in its record and the newest two, which may not be
+//! For each kind of body, the tracker keeps the body in the agent's record and the newest two, which may not be
 //! committed yet. Files from before this process started are left to the sweep, because other
 //! records may refer to them. This module does no I/O.
 
@@ -93,7 +93,7 @@ impl BodyTracker {
         bytes: usize,
     ) -> Option<Vec<BodyHash>> {
         let account = self.agents.entry(reporter.uid).or_default();
-        if let Some(at) = account.bodies.iter().position(|known| *known == body) {
+        if let Some(at) = account.bodies.iter().position(|tracked| *tracked == body) {
             account.bodies[at..].rotate_left(1);
             return Some(Vec::new());
         }
@@ -171,10 +171,13 @@ impl AgentBodies {
         kind: BodyKind,
         recorded: Option<BodyHash>,
     ) -> Vec<(BodyKind, BodyHash)> {
-        let of_kind = self.bodies.iter().filter(|(of, _)| *of == kind);
+        let of_kind = self
+            .bodies
+            .iter()
+            .filter(|(body_kind, _)| *body_kind == kind);
         let mut older = of_kind.count().saturating_sub(NEWEST);
-        let replaced = self.bodies.extract_if(.., |(of, hash)| {
-            if *of != kind || older == 0 {
+        let replaced = self.bodies.extract_if(.., |(body_kind, hash)| {
+            if *body_kind != kind || older == 0 {
                 return false;
             }
             older -= 1;

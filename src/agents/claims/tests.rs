@@ -13,14 +13,17 @@ use crate::agents::testing::{TestAgent, TestNodes, run, until};
 use crate::agents::transitions;
 use crate::agents::wake::Wakeup;
 
-/// `AgentIdentification` of a reply.
+/// Returns the uid that a reply assigns, if any.
 fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
     let identification = reply.agent_identification.as_ref()?;
     Some(identification.new_instance_uid.to_vec())
 }
 
 fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
-    server.registry.get(client.uid).expect("is served")
+    server
+        .registry
+        .get(client.uid)
+        .expect("the agent is registered")
 }
 
 #[test]
@@ -33,9 +36,10 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
-        let there = agent(nodes.node(1), &first);
+        let served = agent(nodes.node(1), &first);
         until(|| {
-            there.with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())
+            served
+                .with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())
         })
         .await;
         until(|| first.was_woken(Wakeup::Ping)).await;
@@ -45,7 +49,7 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         // Neither does closing that socket.
         transitions::leave(
             nodes.node(1),
-            &there,
+            &served,
             first.source.connection(),
             ReleaseReason::Lost,
         );
@@ -62,8 +66,8 @@ fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
         first.connect().await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
-        let there = agent(nodes.node(1), &first);
-        until(|| there.with(|state| !state.ownership.is_connected())).await;
+        let served = agent(nodes.node(1), &first);
+        until(|| served.with(|state| !state.ownership.is_connected())).await;
         // One message that was in flight, then two signs of life.
         for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
             nodes.advance(pause_ms);
@@ -146,34 +150,34 @@ fn a_late_claim_of_a_live_connection_wins() {
 fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let (mut stays, mut goes) = (
+        let (mut staying, mut moving) = (
             TestAgent::new(nodes.node(2), 1, 10),
             TestAgent::new(nodes.node(2), 2, 11),
         );
-        stays.connect().await;
-        goes.connect().await;
+        staying.connect().await;
+        moving.connect().await;
         let before = nodes.node(2).liveness.epoch();
         nodes.expire_lease(2).await;
-        assert_eq!(nodes.owner(stays.uid), None);
+        assert_eq!(nodes.owner(staying.uid), None);
         assert!(!nodes.node(2).may_act());
         // One agent has moved to another node in the meantime.
-        let mut elsewhere = goes.reconnect_to(nodes.node(1), 30);
+        let mut elsewhere = moving.reconnect_to(nodes.node(1), 30);
         elsewhere.connect().await;
-        assert_eq!(nodes.owner(goes.uid), Some(1));
+        assert_eq!(nodes.owner(moving.uid), Some(1));
         nodes.reconnect(2);
-        until(|| nodes.owner(stays.uid) == Some(2)).await;
+        until(|| nodes.owner(staying.uid) == Some(2)).await;
         let epoch = nodes.node(2).liveness.epoch();
         assert!(epoch > before, "{epoch:?}");
-        assert_eq!(nodes.session(stays.uid).map(|s| s.epoch), Some(epoch));
+        assert_eq!(nodes.session(staying.uid).map(|s| s.epoch), Some(epoch));
         until(|| nodes.node(2).may_act()).await;
-        assert_eq!(nodes.owner(goes.uid), Some(1));
-        let gone = agent(nodes.node(2), &goes);
+        assert_eq!(nodes.owner(moving.uid), Some(1));
+        let gone = agent(nodes.node(2), &moving);
         until(|| gone.with(|state| !state.ownership.is_connected())).await;
         // Reports are committed again.
-        stays.report_health("well").await;
+        staying.report_health("well").await;
         until(|| {
             let view = nodes.consensus.view();
-            let record = view.fleet.agent_record(stays.uid).expect("a record");
+            let record = view.fleet.agent_record(staying.uid).expect("a record");
             record.health.as_ref().is_some_and(|h| &*h.status == "well")
         })
         .await;
@@ -200,8 +204,8 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         first.report_health("old").await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.send_description().await;
-        let there = agent(nodes.node(1), &first);
-        until(|| there.with(|state| !state.ownership.is_connected())).await;
+        let served = agent(nodes.node(1), &first);
+        until(|| served.with(|state| !state.ownership.is_connected())).await;
         transitions::leave(
             nodes.node(2),
             &agent(nodes.node(2), &second),
@@ -211,7 +215,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         until(|| nodes.session(first.uid).is_none()).await;
         let mut third = first.reconnect_to(nodes.node(1), 11);
         let reply = third.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "it is asked for everything");
+        assert_eq!(reply.flags & 1, 1, "the full state is requested");
         until(|| nodes.owner(first.uid) == Some(1)).await;
         nodes.advance(120_000);
         // A new agent triggers a batch, which includes all due reports.
@@ -335,12 +339,12 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         slow.batches.set_paused(true);
         let mut dead = agent_there.reconnect_to(slow, 20);
         dead.report_health("old").await;
-        let there = agent(slow, &dead);
-        transitions::leave(slow, &there, dead.source.connection(), ReleaseReason::Lost);
+        let served = agent(slow, &dead);
+        transitions::leave(slow, &served, dead.source.connection(), ReleaseReason::Lost);
         agent_there.report_health("new").await;
         until(|| health(&nodes, &dead).as_deref() == Some("new")).await;
         slow.batches.set_paused(false);
-        until(|| there.with(|state| !state.ownership.is_claiming())).await;
+        until(|| served.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(dead.uid).is_none()).await;
         assert_eq!(health(&nodes, &dead).as_deref(), Some("new"));
     });
@@ -363,19 +367,19 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         slow.batches.set_paused(true);
         let mut client = client.reconnect_to(slow, 20);
         client.report_health("dropped").await;
-        let there = agent(slow, &client);
+        let served = agent(slow, &client);
         transitions::leave(
             slow,
-            &there,
+            &served,
             client.source.connection(),
             ReleaseReason::Lost,
         );
         slow.batches.set_paused(false);
-        until(|| there.with(|state| !state.ownership.is_claiming())).await;
+        until(|| served.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
         let reply = client.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "it is asked for everything");
+        assert_eq!(reply.flags & 1, 1, "the full state is requested");
         assert_eq!(health(&nodes, &client), None);
     });
 }
@@ -412,13 +416,13 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         passing.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         until(|| here.with(|state| state.session.resumable_sequence().is_none())).await;
-        let there = agent(nodes.node(2), &passing);
+        let served = agent(nodes.node(2), &passing);
         let connection = passing.source.connection();
-        transitions::leave(nodes.node(2), &there, connection, ReleaseReason::Lost);
+        transitions::leave(nodes.node(2), &served, connection, ReleaseReason::Lost);
         until(|| nodes.session(client.uid).is_none()).await;
         slow.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;
         let reply = back.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "it is asked for everything");
+        assert_eq!(reply.flags & 1, 1, "the full state is requested");
     });
 }

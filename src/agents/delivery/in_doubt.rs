@@ -28,7 +28,7 @@ pub(super) struct MarkAttempt<'a> {
     in_doubt: &'a InDoubt,
     delivery: (InstanceUid, DispatchId),
     /// Whether an earlier attempt left the delivery in doubt.
-    pub(super) again: bool,
+    pub(super) was_in_doubt: bool,
     answered: bool,
 }
 
@@ -43,7 +43,7 @@ impl InDoubt {
         Some(MarkAttempt {
             in_doubt: self,
             delivery,
-            again: deliveries.unknown.remove(&delivery),
+            was_in_doubt: deliveries.unknown.remove(&delivery),
             answered: false,
         })
     }
@@ -75,7 +75,7 @@ impl MarkAttempt<'_> {
     /// Ends the attempt with a known outcome. Returns whether the delivery was in doubt before.
     pub(super) fn answered(mut self) -> bool {
         self.answered = true;
-        self.again
+        self.was_in_doubt
     }
 }
 
@@ -159,13 +159,13 @@ mod tests {
         let attempt = in_doubt
             .begin(uid(2), DispatchId(1))
             .expect("no attempt is in progress");
-        assert!(attempt.again);
+        assert!(attempt.was_in_doubt);
         assert!(in_doubt.begin(uid(2), DispatchId(1)).is_none());
         assert!(attempt.answered());
         let attempt = in_doubt
             .begin(uid(2), DispatchId(1))
             .expect("no attempt is in progress");
-        assert!(!attempt.again);
+        assert!(!attempt.was_in_doubt);
         assert!(!attempt.answered());
         in_doubt.forget(uid(3), DispatchId(0));
         assert_eq!(in_doubt.all().len(), 2);

@@ -152,7 +152,7 @@ fn mark_of(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
     })
 }
 
-/// The error of a delivery that a session refused.
+/// Converts a session's refusal of an instruction into a delivery error.
 fn to_delivery_error(refused: &InstructionError) -> DeliveryError {
     match refused {
         InstructionError::Unsupported => DeliveryError::LacksCapability,
@@ -169,8 +169,8 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
             taken = server.changes.next_deliveries() => taken,
             () = tokio::time::sleep(MARKS_PERIOD), if is_in_doubt => {
                 in_doubt::resolve_departed(&server);
-                let again = server.pending_marks.in_doubt.all().into_iter();
-                (AgentSet::Named(again.map(|(uid, _)| uid).collect()), false)
+                let unresolved = server.pending_marks.in_doubt.all().into_iter();
+                (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
             }
             () = stop.cancelled() => return,
         };
@@ -332,7 +332,9 @@ async fn push(
     let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
         return;
     };
-    if attempt.again && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued {
+    if attempt.was_in_doubt
+        && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued
+    {
         // Already pushed and marked; the session is waiting for the agent's status.
         attempt.answered();
         return;

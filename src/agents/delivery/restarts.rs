@@ -13,7 +13,7 @@ const EARLY_MS: u64 = 2_000;
 /// The maximum number of agents with the same name to examine.
 const SAME_NAME_MAX: usize = 64;
 
-/// The error of a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
+/// Returns the error for a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
 pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryError {
     let Some(agent) = fleet.agent(uid) else {
         return DeliveryError::Unconfirmed;

@@ -104,10 +104,13 @@ fn polls_to_either_node_are_one_session() {
         let nodes = TestNodes::start(2).await;
         let [link, _back] = link_nodes(&nodes);
         let mut agent = poller();
-        for turn in 0..20 {
-            let server = nodes.node(if turn % 2 == 0 { 2 } else { 1 });
+        for iteration in 0..20 {
+            let server = nodes.node(if iteration % 2 == 0 { 2 } else { 1 });
             let reply = agent.poll(server).await.expect("an answer");
-            assert!(turn == 0 || reply.flags == 0, "{turn}: asked again");
+            assert!(
+                iteration == 0 || reply.flags == 0,
+                "{iteration}: asked again"
+            );
             until(|| nodes.owner(agent.uid) == Some(2)).await;
         }
         assert_eq!(link.hops.load(Ordering::Relaxed), 10);
@@ -134,7 +137,7 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
                 return;
             }
         }
-        panic!("every agent was asked for everything");
+        panic!("the full state of every agent was requested");
     });
 }
 
@@ -202,7 +205,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
         let mut agent = poller();
-        for turn in 0..4 {
+        for iteration in 0..4 {
             until(|| server.may_act()).await;
             assert!(agent.poll(server).await.is_some());
             until(|| nodes.owner(agent.uid) == Some(1)).await;
@@ -210,9 +213,13 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             release_silent_polls(server);
             let presence = server.presence(agent.uid);
             let is_connected =
-                presence.is_some_and(|known| known.connected && known.silent_ms < 90_000);
-            assert_eq!(is_connected, turn > 0, "after poll {turn}: {presence:?}");
-            if turn == 0 {
+                presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
+            assert_eq!(
+                is_connected,
+                iteration > 0,
+                "after poll {iteration}: {presence:?}"
+            );
+            if iteration == 0 {
                 until(|| nodes.owner(agent.uid).is_none()).await;
             }
         }

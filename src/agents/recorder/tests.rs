@@ -205,7 +205,10 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let here = agent.server.clone();
-            let served = here.registry.get(agent.uid).expect("is served");
+            let served = here
+                .registry
+                .get(agent.uid)
+                .expect("the agent is registered");
             transitions::leave(
                 &here,
                 &served,
@@ -284,7 +287,10 @@ fn disconnect_events_carry_their_reason() {
         ] {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
-            let served = server.registry.get(agent.uid).expect("is served");
+            let served = server
+                .registry
+                .get(agent.uid)
+                .expect("the agent is registered");
             transitions::leave(server, &served, agent.source.connection(), reason);
             assert_eq!(disconnect_reasons(server), [ended]);
         }
@@ -342,7 +348,10 @@ fn held_reports_are_dropped_on_disconnect() {
         agent.send_description().await;
         agent.send(effective("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
-        let served = server.registry.get(agent.uid).expect("is served");
+        let served = server
+            .registry
+            .get(agent.uid)
+            .expect("the agent is registered");
         transitions::leave(
             server,
             &served,

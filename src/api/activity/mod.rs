@@ -128,7 +128,7 @@ pub(crate) async fn list(
             };
         }
         let activity = Activity::of(&record, is_admin);
-        if !activity.is_wanted(&query) {
+        if !activity.matches_query(&query) {
             return ScanStep::Skip;
         }
         items.push(activity);
@@ -155,7 +155,10 @@ impl Activity {
         let message = event.and_then(|_| after["reason"].as_str());
         let message = message.map(str::to_owned);
         Activity {
-            action: event.map_or_else(|| Arc::clone(&record.action), |(_, shown)| (*shown).into()),
+            action: event.map_or_else(
+                || Arc::clone(&record.action),
+                |(_, action_name)| (*action_name).into(),
+            ),
             actor: event.is_none().then(|| Arc::clone(&record.actor)),
             at: rfc3339(record.at_ms),
             before: is_admin.then(|| state(&record.before)),
@@ -167,7 +170,7 @@ impl Activity {
         }
     }
 
-    fn is_wanted(&self, query: &ActivityQuery) -> bool {
+    fn matches_query(&self, query: &ActivityQuery) -> bool {
         let actor = query.actor.as_deref();
         let kind = query.kind.as_deref();
         let action_kind = self.action.split('.').next();

@@ -15,7 +15,10 @@ async fn send_request(app: &TestApp, role: &str, query: &str) -> TestResponse {
 
 async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
     let list = send_request(app, role, query).await.ok(200);
-    list["items"].as_array().expect("a list").clone()
+    list["items"]
+        .as_array()
+        .expect("the field should be an array")
+        .clone()
 }
 
 async fn actions(app: &TestApp, query: &str) -> Vec<Value> {
@@ -51,7 +54,7 @@ async fn quarantined() -> TestApp {
     )
     .await;
     put(&app, &json!({"selector": "env=prod"})).await;
-    let hash = version["hash"].as_str().expect("a hash");
+    let hash = version["hash"].as_str().expect("`hash` should be a string");
     app.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
     app
 }
@@ -77,7 +80,9 @@ async fn changes_and_events_are_listed_in_one_order() {
             .is_empty()
     );
     let first = send_request(&app, "viewer", "?limit=3").await.ok(200);
-    let next = first["continue"].as_str().expect("a next page");
+    let next = first["continue"]
+        .as_str()
+        .expect("there should be a next page");
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all[3..]);
     let foreign = send_request(&app, "viewer", &format!("?kind=group&continue={next}")).await;
@@ -98,7 +103,9 @@ async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
             (&event["actor"], &change["actor"]),
             (&Value::Null, &json!("operator"))
         );
-        let message = event["message"].as_str().expect("a reason");
+        let message = event["message"]
+            .as_str()
+            .expect("the reason should be a string");
         assert!(message.contains("1 agent failed"), "{message}");
         for key in ["before", "after", "from"] {
             assert_eq!(change.get(key).is_some(), role == "admin", "{role} {key}");

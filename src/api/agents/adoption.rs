@@ -1,4 +1,4 @@
-//! `GET /agents/{uid}/adoption`: drafts a configuration from what an agent runs.
+//! `GET /agents/{uid}/adoption`: drafts a configuration from an agent's effective configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,8 +110,8 @@ impl Adoption {
             })
             .collect();
         let adopted = adopt(&sources, &labels.collect());
-        let files = adopted.files.into_iter().map(|(at, body)| {
-            let file = &reported[at];
+        let files = adopted.files.into_iter().map(|(index, body)| {
+            let file = &reported[index];
             let content_type = match &*file.content_type {
                 "" => collector::content_type(&file.name, true).into(),
                 _ => redact::shared(&file.content_type),

@@ -16,9 +16,9 @@ use crate::api::Api;
 use crate::api::backend::{Reported, ReportedKind};
 use crate::view::redact;
 
-/// The number of cached results. A full cache is emptied.
+/// The maximum number of cached results. A full cache is emptied.
 const CACHE_MAX: usize = 16_384;
-/// The number of trees that are read for one response.
+/// The maximum number of trees that are read for one response.
 const READS_MAX: usize = 200;
 /// The number of trees that are read at the same time.
 const CONCURRENT_READS: usize = 4;
@@ -32,13 +32,13 @@ const NAME_BYTES_MAX: usize = 256;
 pub(crate) struct FaultCache(Mutex<BTreeMap<BodyHash, Option<Arc<str>>>>);
 
 impl FaultCache {
-    /// The failing component of an agent, if its health tree is cached and has an unhealthy component.
+    /// Returns the failing component of an agent, if its health tree is cached and has an unhealthy component.
     pub(crate) fn get(&self, record: &AgentRecord) -> Option<Arc<str>> {
         let hash = unhealthy_tree(record)?;
         self.0.lock().get(&hash)?.clone()
     }
 
-    /// The trees of these agents that are not cached.
+    /// Returns these agents' health trees that are not cached yet.
     pub(crate) fn missing<'a>(
         &self,
         records: impl Iterator<Item = &'a Arc<AgentRecord>>,

@@ -80,7 +80,7 @@ pub(crate) fn parse_uids(text: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
     uids.map_err(|_| invalid("uids", "is a comma-separated list of UUIDs"))
 }
 
-/// The error for a query parameter that breaks a rule.
+/// Returns the error for a query parameter that breaks a rule.
 pub(crate) fn invalid(name: &str, rule: &str) -> Problem {
     Problem::at(
         Code::InvalidParameter,

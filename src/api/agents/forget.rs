@@ -14,7 +14,7 @@ use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 use crate::live::state::AgentState;
 
-/// Maximum number of log entries per request. Each ends about 250 deliveries, and an agent has at
+/// Maximum number of log entries per request. Each entry ends about 250 deliveries, and an agent has at
 /// most one delivery per dispatch.
 const STEPS_MAX: usize = 64;
 

@@ -126,7 +126,7 @@ pub(crate) async fn history(
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might know the agent, so only a complete result justifies a 404.
     let is_conclusive = is_empty && found.complete;
-    if is_conclusive && view.fleet.agent(agent).is_none() && !is_known(&api, agent).await? {
+    if is_conclusive && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
@@ -143,8 +143,8 @@ pub(crate) async fn history(
 }
 
 /// Returns whether history has any event for an agent.
-async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
-    let any = Query {
+async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
+    let any_event = Query {
         agent,
         since_ms: None,
         until_ms: None,
@@ -152,7 +152,11 @@ async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
         below: None,
         limit: 1,
     };
-    let found = api.backend.history(any).await.map_err(history_error)?;
+    let found = api
+        .backend
+        .history(any_event)
+        .await
+        .map_err(history_error)?;
     Ok(!found.page.items.is_empty())
 }
 
@@ -181,8 +185,8 @@ fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {
     let mut kinds = Vec::new();
     for name in names.split(',') {
         let Some(kind) = EventKind::from_name(name.trim()) else {
-            let all = EventKind::ALL.map(EventKind::as_str).join(", ");
-            let text = format_args!("kind must be one of {all}");
+            let valid_names = EventKind::ALL.map(EventKind::as_str).join(", ");
+            let text = format_args!("kind must be one of {valid_names}");
             return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
         };
         if !kinds.contains(&kind) {

@@ -79,7 +79,7 @@ pub(crate) struct AgentListQuery {
 }
 
 impl AgentListQuery {
-    /// The parameters that determine the items and their order, with their pointers.
+    /// Returns the parameters that determine the items and their order, with their pointers.
     pub(super) fn criteria(&self) -> [(Option<&str>, &'static str); 8] {
         [
             (self.filter.as_deref(), "/query/filter"),
@@ -131,7 +131,7 @@ struct Criteria {
     uids: Option<BTreeSet<InstanceUid>>,
     /// A selector that cannot be a part of `filter`, because it uses reserved keys as labels.
     selector: Option<Selector>,
-    /// In lower case.
+    /// The search text, in lower case.
     text: Option<String>,
     /// The trigrams of `text`.
     trigrams: Trigrams,
@@ -250,11 +250,11 @@ pub(crate) async fn list(
             Json(AgentPage::Past(past::list(&api, &query, at).await?)),
         ));
     }
-    let (keys, list) = current(&api, &query, role).await?;
+    let (keys, list) = list_current(&api, &query, role).await?;
     Ok((Some(Extension(keys)), Json(AgentPage::Current(list))))
 }
 
-async fn current(
+async fn list_current(
     api: &Api,
     query: &AgentListQuery,
     role: Role,

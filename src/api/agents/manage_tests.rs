@@ -114,10 +114,10 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
     put(&app, uid, "", &Value::Object(many))
         .await
         .problem(422, "validation_failed");
-    let wide: serde_json::Map<_, _> = (0..5)
+    let too_large: serde_json::Map<_, _> = (0..5)
         .map(|n| (format!("k{n}"), json!("v".repeat(101))))
         .collect();
-    put(&app, uid, "", &Value::Object(wide))
+    put(&app, uid, "", &Value::Object(too_large))
         .await
         .problem(422, "validation_failed");
     for shape in [

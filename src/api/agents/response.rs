@@ -189,13 +189,13 @@ impl<'a> AgentPresenter<'a> {
         self.agent_in_state(record, self.state(record))
     }
 
-    /// Like [`Self::agent`], with the state by which a list has selected the agent.
+    /// Like [`Self::agent`], but uses the state that the agent had when a list selected it.
     pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
-        let valid = self.context.session(&self.view.fleet, record);
+        let valid_session = self.context.session(&self.view.fleet, record);
         let transport = self
             .presence(record)
             .map(|presence| presence.transport)
-            .or(valid.map(|session| session.transport));
+            .or(valid_session.map(|session| session.transport));
         let (last_seen, last_seen_exact) = self.last_seen(record);
         let description = &record.description;
         Agent {
@@ -205,8 +205,8 @@ impl<'a> AgentPresenter<'a> {
             agent_version: description.agent_version.clone(),
             state,
             transport: transport.map(transport_name),
-            owner_node: valid.map(|session| session.node.0),
-            fence: valid.map(|session| session.fence.0),
+            owner_node: valid_session.map(|session| session.node.0),
+            fence: valid_session.map(|session| session.fence.0),
             labels: description
                 .whole()
                 .map(|label| (label.key.clone(), label.value.clone()))
@@ -298,7 +298,7 @@ fn capability_names(bits: u64) -> Vec<String> {
 }
 
 /// Redacts labels.
-fn labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
+fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
     let labels = labels.into_iter().map(|(key, value)| {
         let value = redact::labelled(&key, &value);
         (redact::shared(&key), value)
@@ -316,9 +316,9 @@ impl Agent {
             name: redact::shared(&self.name),
             agent_type: redact::shared(&self.agent_type),
             agent_version: redact::shared(&self.agent_version),
-            labels: labels(self.labels),
-            server_labels: labels(self.server_labels),
-            token_labels: labels(self.token_labels),
+            labels: redact_labels(self.labels),
+            server_labels: redact_labels(self.server_labels),
+            token_labels: redact_labels(self.token_labels),
             custom_capabilities: self
                 .custom_capabilities
                 .iter()

@@ -13,7 +13,7 @@ use super::response::Agent;
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const RAW: &str = "Secrets are redacted unless an admin sets `raw`. A raw read is audited first, so it requires \
+const RAW_DESCRIPTION: &str = "Secrets are redacted unless an admin sets `raw`. A raw read is audited first, so it requires \
      a quorum. Returns 503 `body_unavailable` if no reachable node stores the body.";
 
 /// Returns the OpenAPI operations of this module.
@@ -123,7 +123,7 @@ fn labels(method: Method, id: &'static str, summary: &'static str) -> Operation 
 /// Describes an operation that reads a reported body.
 fn body(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::get(path, id, summary)
-        .description(RAW)
+        .description(RAW_DESCRIPTION)
         .query::<BodyQuery>()
         .errors(&[
             Code::AgentNotFound,

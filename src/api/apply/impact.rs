@@ -47,7 +47,7 @@ impl Impact {
 
     /// Numbers the groups in the order in which they should be changed.
     ///
-    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would fall
+    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would move
     /// to a third group for a moment, and restart with its configuration. Apart from that, groups
     /// are ordered by precedence. Groups that exchange agents have no safe order.
     pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {

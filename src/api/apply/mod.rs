@@ -33,7 +33,7 @@ use super::{Api, idempotency};
 
 pub(super) const PATH: &str = "/api/v1/apply";
 
-/// The body holds many versions, so it may be this many times larger than others: 8 MiB.
+/// The factor by which the body may exceed the usual size limit, to 8 MiB, because it holds many versions.
 const BODY_FACTOR: usize = 4;
 
 /// The configurations and groups that should exist.

@@ -137,7 +137,7 @@ impl Planner<'_> {
         Ok(ApplyStep { change, proposals })
     }
 
-    /// Plans a new version, unless the newest has files with the same names and contents.
+    /// Plans a new version, unless the newest version has files with the same names and contents.
     async fn configuration(
         &mut self,
         name: &str,
@@ -150,10 +150,10 @@ impl Planner<'_> {
             comment,
             allow_empty,
         } = Upload::of(form)?;
-        let known = self.before.configuration(&name);
-        let newest = known.map_or(0, |known| known.newest);
+        let existing = self.before.configuration(&name);
+        let newest = existing.map_or(0, |existing| existing.newest);
         let mut change = PlannedChange::put(PlannedKind::Configuration, &name, newest.into());
-        if let Some(version) = known.and_then(|known| known.versions.last()) {
+        if let Some(version) = existing.and_then(|existing| existing.versions.last()) {
             let stored = read_files(self.api, version.hash).await?;
             change.details = file_differences(&stored, &files);
             if change.details.is_empty() {
@@ -271,7 +271,7 @@ impl Planner<'_> {
             .filter(|group| !listed.contains(&*group.name))
             .cloned()
             .collect();
-        // Agents must not fall to a group that is deleted next.
+        // Delete the lowest precedence first, so that agents never move to a group that is deleted next.
         groups.sort_by_key(|group| precedence(group));
         let steps = groups.into_iter().rev().map(|group| {
             let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
@@ -287,11 +287,11 @@ impl Planner<'_> {
     ) -> Result<Vec<ApplyStep>, Problem> {
         let fleet = self.after.fleet.clone();
         let mut steps = Vec::new();
-        for known in fleet
+        for existing in fleet
             .configurations(None)
-            .filter(|known| !listed.contains(&*known.name))
+            .filter(|existing| !listed.contains(&*existing.name))
         {
-            let name = &known.name;
+            let name = &existing.name;
             let user = fleet.groups(None).find(|group| {
                 group
                     .assigned()
@@ -303,7 +303,7 @@ impl Planner<'_> {
                 return Err(Problem::at(Code::ConfigurationInUse, pointer, detail));
             }
             let change =
-                PlannedChange::delete(PlannedKind::Configuration, name, known.newest.into());
+                PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
             match self.step(
                 change,
                 vec![Proposal::DeleteConfiguration {

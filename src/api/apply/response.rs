@@ -77,7 +77,7 @@ impl PlannedKind {
 }
 
 impl PlannedChange {
-    /// Describes the change of an object that has this revision, or 0 if it is new.
+    /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
     pub(super) fn put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> Self {
         Self {
             action: if revision == 0 {

@@ -176,7 +176,7 @@ pub(super) async fn walk(
     let head = view.fleet.audit();
     let mut next = match after {
         None => head.last,
-        Some(key) => number(page, key)?.saturating_sub(1).min(head.last),
+        Some(key) => decode_seq(page, key)?.saturating_sub(1).min(head.last),
     };
     let first = head.first.max(1);
     let (mut returned, mut scanned) = (0, 0);
@@ -198,7 +198,7 @@ pub(super) async fn walk(
     Ok(more.then(|| page.token(&(next + 1).to_be_bytes())))
 }
 
-fn number(page: &PageRequest, key: Vec<u8>) -> Result<u64, Problem> {
+fn decode_seq(page: &PageRequest, key: Vec<u8>) -> Result<u64, Problem> {
     let bytes = key.try_into().map_err(|_| page.invalid_token())?;
     Ok(u64::from_be_bytes(bytes))
 }

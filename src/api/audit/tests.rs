@@ -15,7 +15,10 @@ async fn send_request(app: &TestApp, path: &str) -> TestResponse {
 
 async fn items(app: &TestApp, path: &str) -> Vec<Value> {
     let response = send_request(app, path).await.ok(200);
-    response["items"].as_array().expect("a list").clone()
+    response["items"]
+        .as_array()
+        .expect("the field should be an array")
+        .clone()
 }
 
 async fn put(app: &TestApp, name: &str, priority: i32) {
@@ -59,13 +62,18 @@ async fn filters_and_pagination_work_during_writes() {
     let app = TestApp::new();
     for name in ["a", "b", "a", "b", "a"] {
         let priority = items(&app, "/audit").await.len();
-        put(&app, name, i32::try_from(priority).expect("a small count")).await;
+        put(
+            &app,
+            name,
+            i32::try_from(priority).expect("the count should fit in `i32`"),
+        )
+        .await;
     }
     let found = |path: &'static str| async {
         let items = items(&app, path).await;
         let numbers = items
             .iter()
-            .map(|item| item["seq"].as_u64().expect("a number"));
+            .map(|item| item["seq"].as_u64().expect("the value should be a number"));
         numbers.collect::<Vec<_>>()
     };
     assert_eq!(found("/audit?target=a").await, [5, 3, 1]);
@@ -80,7 +88,9 @@ async fn filters_and_pagination_work_during_writes() {
     assert!(found("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
     let first = send_request(&app, "/audit?target=a&limit=2").await.ok(200);
     put(&app, "a", 77).await;
-    let token = first["continue"].as_str().expect("a next page");
+    let token = first["continue"]
+        .as_str()
+        .expect("there should be a next page");
     let rest = send_request(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!(
@@ -135,7 +145,10 @@ async fn verification_locates_tampering() {
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
-            verified["why"].as_str().expect("a reason").to_owned(),
+            verified["why"]
+                .as_str()
+                .expect("the reason should be a string")
+                .to_owned(),
         )
     };
     // A modified record.

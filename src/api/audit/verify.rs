@@ -9,7 +9,7 @@ use super::super::Api;
 use super::super::extract::QueryParams;
 use super::super::paging::{ListKind, PageRequest};
 use super::super::problem::Problem;
-use super::{AuditRow, STRIDE, number, read};
+use super::{AuditRow, STRIDE, decode_seq, read};
 
 /// Maximum number of records checked per request.
 const CHECKED_MAX: u64 = 20_000;
@@ -64,7 +64,7 @@ pub(crate) async fn verify(
     let page = PageRequest::new(ListKind::AuditVerify, None, &[])?;
     let from = match page.after(query.r#continue.as_deref())? {
         None => 0,
-        Some(key) => number(&page, key)?,
+        Some(key) => decode_seq(&page, key)?,
     };
     let view = api.backend.view();
     let head = view.fleet.audit();
@@ -118,10 +118,10 @@ async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
         };
     }
     let before = read(api, from - 1, from - 1).await;
-    let known = before.into_iter().next().and_then(|read| read.row.ok());
+    let predecessor = before.into_iter().next().and_then(|read| read.row.ok());
     VerifyProgress {
         next: from,
-        previous: known.flatten().map(|record| record.hash),
+        previous: predecessor.flatten().map(|record| record.hash),
         records: 0,
     }
 }

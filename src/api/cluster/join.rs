@@ -32,10 +32,10 @@ use crate::view::timestamp::rfc3339;
 const TTL_SECONDS_MAX: u64 = 2_592_000;
 
 /// The default lifetime of a join token.
-const TTL_SECONDS: u64 = 3_600;
+const DEFAULT_TTL_SECONDS: u64 = 3_600;
 
 /// The default number of nodes that may use a join token.
-const USES: u32 = 1;
+const DEFAULT_USES: u32 = 1;
 
 /// The default port of the peer listener.
 const PEER_PORT: u16 = 4322;
@@ -147,7 +147,7 @@ pub(crate) async fn create_token(
     let form: NewJoinToken = write.json()?;
     let uses = check_range(
         "/uses",
-        form.uses.unwrap_or(USES).into(),
+        form.uses.unwrap_or(DEFAULT_USES).into(),
         JOIN_USES_MAX.into(),
     )?;
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
@@ -197,11 +197,11 @@ pub(crate) async fn create_token(
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
-/// Checks the lifetime of a join token or an invitation.
+/// Validates the lifetime of a join token or an invitation, and returns it in milliseconds.
 pub(in crate::api) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
     Ok(check_range(
         "/ttl_seconds",
-        seconds.unwrap_or(TTL_SECONDS),
+        seconds.unwrap_or(DEFAULT_TTL_SECONDS),
         TTL_SECONDS_MAX,
     )? * 1_000)
 }
@@ -247,13 +247,13 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     let address: Option<SocketAddr> = first.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
     let Some(loopback) = loopback else {
-        let any = if address.is_some_and(|address| address.is_ipv6()) {
+        let wildcard = if address.is_some_and(|address| address.is_ipv6()) {
             "[::]"
         } else {
             "0.0.0.0"
         };
         return vec![format!(
-            "{save_token} ampora serve --set peer.listen={any}:{PEER_PORT} {join}"
+            "{save_token} ampora serve --set peer.listen={wildcard}:{PEER_PORT} {join}"
         )];
     };
     let next = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;

@@ -101,7 +101,7 @@ pub(crate) async fn lead(
     let to = form.node_id.map(NodeId);
     let before = stored_result(&view, &write);
     if before.is_none() {
-        may_lead(&view, &status, to)?;
+        check_transfer(&view, &status, to)?;
     }
     let mut must_transfer = to.is_none() || to != status.leader;
     if records_roles(&view) {
@@ -127,7 +127,7 @@ pub(crate) async fn lead(
 }
 
 /// Checks that the target is a live voter and that enough voters are live to elect it.
-fn may_lead(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), Problem> {
+fn check_transfer(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), Problem> {
     if let Some(node) = to {
         require_member(view, status, node)?;
     }
@@ -175,7 +175,7 @@ pub(crate) async fn finalize(
     }))
 }
 
-/// Describes the consequences of a level that needs `version`.
+/// Describes the consequences of raising the feature level to one that requires Ampora `version`.
 fn consequences(version: &str) -> Vec<String> {
     vec![
         format!("Versions before {version} can neither open the data directories nor join."),

@@ -283,8 +283,8 @@ fn require_quorum(checked: Result<(), crate::cluster::quorum::QuorumError>) -> R
 
 /// Checks that the number of voters is within the limit and odd. An even number tolerates no more
 /// failures than the odd number below it.
-fn check_voter_count(now: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Result<(), Problem> {
-    let (before, after) = (now.voters.len(), after.len());
+fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Result<(), Problem> {
+    let (before, after) = (current.voters.len(), after.len());
     if u32::try_from(after).is_ok_and(|after| after > max) {
         let detail = format_args!("`cluster.voters` is {max}, and there are {before} voters");
         return Err(Problem::new(Code::VotersLimit, detail));

@@ -18,7 +18,10 @@ impl TestApp {
         let path = format!("/api/v1/audit?action={action}");
         let response = self.request(Method::GET, &path).role("admin").send().await;
         let records = response.ok(200)["items"].clone();
-        records.as_array().expect("a list").clone()
+        records
+            .as_array()
+            .expect("the field should be an array")
+            .clone()
     }
 
     async fn send_with_key(
@@ -92,8 +95,8 @@ async fn replayed_role_change_is_audited_once() {
     app.stop_node(2);
     let lost = app.role(3, "learner", "k3").await;
     lost.problem(409, "quorum_would_be_lost");
-    let known = app.role(3, "learner", "k1").await;
-    known.ok(200);
+    let replayed = app.role(3, "learner", "k1").await;
+    replayed.ok(200);
 }
 
 #[tokio::test]
@@ -192,7 +195,10 @@ async fn lag_comes_from_the_leader() {
     let unknown = app.get("/cluster").await.ok(200);
     let lags = |body: &Value| [0, 1, 2].map(|node| body["nodes"][node]["lag"].clone());
     assert_eq!(lags(&unknown), [json!(0), Value::Null, Value::Null]);
-    let committed_index = unknown["applied_index"].as_u64().expect("a number") + 5;
+    let committed_index = unknown["applied_index"]
+        .as_u64()
+        .expect("the value should be a number")
+        + 5;
     app.set_progress(Progress {
         committed_index,
         reached: vec![

@@ -54,7 +54,10 @@ async fn sessions_are_paginated_and_report_validity() {
     let uids: Vec<_> = (1..=5).map(|n| app.agent(n, &[]).to_string()).collect();
     let first = app.get("/cluster/sessions?limit=3").await.ok(200);
     let uids_of = |page: &Value| {
-        let items = page["items"].as_array().expect("items").clone();
+        let items = page["items"]
+            .as_array()
+            .expect("`items` should be an array")
+            .clone();
         items
             .into_iter()
             .map(|item| item["agent"].clone())
@@ -67,7 +70,9 @@ async fn sessions_are_paginated_and_report_validity() {
         (&item["node_name"], &item["valid"]),
         (&json!("node-one"), &json!(true))
     );
-    let next = first["continue"].as_str().expect("a next page");
+    let next = first["continue"]
+        .as_str()
+        .expect("there should be a next page");
     let second = app
         .get(&format!("/cluster/sessions?limit=3&continue={next}"))
         .await

@@ -90,9 +90,9 @@ pub(crate) async fn list(
     let mut last = None;
     let mut more = false;
     loop {
-        let mut seen = 0;
+        let mut visited = 0;
         for record in view.fleet.agent_records(after).take(STRIDE) {
-            seen += 1;
+            visited += 1;
             let session = record
                 .session
                 .filter(|session| node.is_none_or(|node| session.node.0 == node));
@@ -108,7 +108,7 @@ pub(crate) async fn list(
             last = after;
             items.push(to_body(&view.fleet, record, session));
         }
-        if more || seen < STRIDE {
+        if more || visited < STRIDE {
             break;
         }
         tokio::task::yield_now().await;

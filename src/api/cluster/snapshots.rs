@@ -71,17 +71,18 @@ impl Snapshots {
 
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
     fn keep(&self, retained: Arc<RetainedSnapshot>, max: usize) {
-        let mut all = self.retained.lock();
-        all.push_back(retained);
-        while all.len() > max {
-            all.pop_front();
+        let mut snapshots = self.retained.lock();
+        snapshots.push_back(retained);
+        while snapshots.len() > max {
+            snapshots.pop_front();
         }
     }
 
     fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
-        let mut all = self.retained.lock();
-        all.retain(|retained| retained.until_boot_ms > boot_ms);
-        all.iter()
+        let mut snapshots = self.retained.lock();
+        snapshots.retain(|retained| retained.until_boot_ms > boot_ms);
+        snapshots
+            .iter()
             .find(|retained| retained.header.id == id)
             .cloned()
     }
@@ -121,20 +122,25 @@ pub(crate) struct Snapshot {
     state: &'static str,
 }
 
-const ALL: &str = "/api/v1/cluster/snapshots";
+const COLLECTION_PATH: &str = "/api/v1/cluster/snapshots";
 
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::write(Method::POST, ALL, "take_snapshot", "Take a snapshot")
-            .description(
-                "The responding node retains up to two snapshots for ten minutes each. The request \
+        Operation::write(
+            Method::POST,
+            COLLECTION_PATH,
+            "take_snapshot",
+            "Take a snapshot",
+        )
+        .description(
+            "The responding node retains up to two snapshots for ten minutes each. The request \
                  is audited.",
-            )
-            .query::<NoQuery>()
-            .errors(&[Code::InvalidJson, Code::ValidationFailed])
-            .response::<Snapshot>(201, "The snapshot")
-            .response_header("Location", "The download path"),
+        )
+        .query::<NoQuery>()
+        .errors(&[Code::InvalidJson, Code::ValidationFailed])
+        .response::<Snapshot>(201, "The snapshot")
+        .response_header("Location", "The download path"),
         Operation::get(
             "/api/v1/cluster/snapshots/{id}",
             "read_snapshot",
@@ -175,7 +181,7 @@ pub(crate) async fn take(
     let retained = match api.snapshots.get(&id, api.backend.now().boot_ms) {
         Some(retained) => retained,
         None => {
-            let retained = Arc::new(copy(&api, id));
+            let retained = Arc::new(capture(&api, id));
             let max = api.settings.limits.snapshots;
             api.snapshots.keep(Arc::clone(&retained), max);
             retained
@@ -200,7 +206,7 @@ fn id(write: &WriteRequest) -> String {
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
-fn copy(api: &Api, id: String) -> RetainedSnapshot {
+fn capture(api: &Api, id: String) -> RetainedSnapshot {
     let (view, now) = (api.backend.view(), api.backend.now());
     let lifetime = api.settings.limits.snapshot_kept;
     let kept_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);

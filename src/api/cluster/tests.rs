@@ -40,22 +40,28 @@ async fn join_token_includes_addresses_keys_and_a_command() {
         .post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
         .await
         .ok(201);
-    let text = created["token"].as_str().expect("a text");
-    let token = DecodedJoinToken::decode(text).expect("a token");
+    let text = created["token"]
+        .as_str()
+        .expect("the field should be a string");
+    let token = DecodedJoinToken::decode(text).expect("the token should decode");
     assert_eq!(token.cluster, 0xa1);
     assert_eq!(
         (&*token.addresses[0], token.keys[0]),
         ("127.0.0.1:4322", [1; 32])
     );
     assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
-    let command = created["command"].as_str().expect("a line");
-    let (kept, started) = command.split_once(" && ").expect("two commands");
+    let command = created["command"]
+        .as_str()
+        .expect("`command` should be a string");
+    let (save_token, serve) = command
+        .split_once(" && ")
+        .expect("there should be two commands");
     assert_eq!(
-        kept,
+        save_token,
         format!("(umask 077; printf '%s\\n' {text} > ampora-join.token)")
     );
     assert!(
-        started.starts_with("ampora serve --data-dir ampora-data-2 "),
+        serve.starts_with("ampora serve --data-dir ampora-data-2 "),
         "{command}"
     );
     assert!(
@@ -63,18 +69,22 @@ async fn join_token_includes_addresses_keys_and_a_command() {
         "{command}"
     );
     let joins = "--set cluster.join=127.0.0.1:4322 --set cluster.join_token_file=ampora-join.token";
-    assert!(started.ends_with(joins), "{command}");
-    assert!(!started.contains(text), "{command}");
+    assert!(serve.ends_with(joins), "{command}");
+    assert!(!serve.contains(text), "{command}");
     let view = crate::api::backend::Backend::view(&*app.memory);
-    let kept = view
+    let stored = view
         .fleet
         .join_tokens()
         .next()
-        .expect("a stored token")
+        .expect("the token should be stored")
         .clone();
     assert_eq!(
-        (kept.hash, kept.uses, &*kept.created_by),
-        (token.key().expect("a key").key_hash(), 2, "admin")
+        (stored.hash, stored.uses, &*stored.created_by),
+        (
+            token.key().expect("the key should be valid").key_hash(),
+            2,
+            "admin"
+        )
     );
 }
 
@@ -106,12 +116,15 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
         let request = app.admin(Method::GET, "/join-tokens").send().await;
         request.ok(200)["items"].clone()
     };
-    let shown = json!([{
+    let expected = json!([{
         "created_at": "2023-11-14T22:13:20.000Z", "created_by": "admin", "expires_at": created["expires_at"],
         "id": created["id"], "nodes": [], "state": "active", "uses": 2,
     }]);
-    assert_eq!(list().await, shown);
-    let path = format!("/join-tokens/{}", created["id"].as_str().expect("an id"));
+    assert_eq!(list().await, expected);
+    let path = format!(
+        "/join-tokens/{}",
+        created["id"].as_str().expect("the ID should be a string")
+    );
     let revoke = || app.admin(Method::DELETE, &path).send();
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
@@ -172,7 +185,7 @@ async fn quorum_loss_is_rejected_with_an_explanation() {
     assert!(
         refused["detail"]
             .as_str()
-            .expect("a text")
+            .expect("the field should be a string")
             .contains("demoting node 2"),
         "{refused}"
     );
@@ -194,10 +207,10 @@ async fn a_removed_node_stops_voting_first_and_is_forgotten() {
         app.steps(),
         [MemberStep::Vote([NodeId(1), NodeId(2)].into())]
     );
-    let shown = app.get("/cluster").await.ok(200);
-    let names: Vec<&Value> = shown["nodes"]
+    let cluster = app.get("/cluster").await.ok(200);
+    let names: Vec<&Value> = cluster["nodes"]
         .as_array()
-        .expect("nodes")
+        .expect("`nodes` should be an array")
         .iter()
         .map(|node| &node["name"])
         .collect();
@@ -237,7 +250,7 @@ async fn the_number_of_voters_stays_odd() {
     assert!(
         refused["detail"]
             .as_str()
-            .expect("a text")
+            .expect("the field should be a string")
             .starts_with("2 voters survive the loss of 0"),
         "{refused}"
     );
@@ -299,15 +312,18 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
     assert!(
         refused["detail"]
             .as_str()
-            .expect("a text")
+            .expect("the field should be a string")
             .contains("holds tokens"),
         "{refused}"
     );
-    assert_eq!(app.moved(), None);
+    assert_eq!(app.join_request(), None);
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
     let response = app.post_cluster("/join", discard.clone()).await.ok(202);
     assert_eq!(response["state"], "joining");
-    assert_eq!(app.moved().expect("a join request").0, "h:1");
+    assert_eq!(
+        app.join_request().expect("a join should be requested").0,
+        "h:1"
+    );
     app.fail_peers(ClusterError::Refused(
         "the join token is used up".to_owned(),
     ));

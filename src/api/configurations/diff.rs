@@ -193,12 +193,12 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> Redacte
     let mut marks = redact::SecretMarkers::default();
     let marked = texts.map(|text| redact::marked(text, &mut marks));
     let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
-    let known: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
+    let old_secrets: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
     let diff = unified(marked.each_ref().map(String::as_str), paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         redact::unmarked(line, |secret| {
-            if is_added && !known.contains(secret) {
+            if is_added && !old_secrets.contains(secret) {
                 NEW_SECRET
             } else {
                 ""

@@ -143,7 +143,7 @@ async fn find_missing(
             () = &mut deadline => break,
         };
         let Some(list) = list else { continue };
-        add(
+        add_missing(
             &mut survey.missing,
             &entry.examples,
             entry.agents,
@@ -162,7 +162,7 @@ async fn find_missing(
     survey
 }
 
-fn add(
+fn add_missing(
     missing: &mut Vec<MissingComponent>,
     examples: &[InstanceUid],
     agents: usize,
@@ -170,13 +170,13 @@ fn add(
 ) {
     for need in needs.iter().filter(|need| need.is_missing(list)) {
         let kind = need.kind.name();
-        let known = missing
+        let existing = missing
             .iter_mut()
-            .find(|known| known.kind == kind && known.r#type == need.name);
-        if let Some(known) = known {
-            known.agents += agents;
-            let free = EXAMPLES_MAX - known.examples.len();
-            known.examples.extend(examples.iter().take(free));
+            .find(|existing| existing.kind == kind && existing.r#type == need.name);
+        if let Some(existing) = existing {
+            existing.agents += agents;
+            let free = EXAMPLES_MAX - existing.examples.len();
+            existing.examples.extend(examples.iter().take(free));
         } else {
             missing.push(MissingComponent {
                 agents,

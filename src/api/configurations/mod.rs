@@ -182,7 +182,7 @@ pub(crate) async fn version(
         audit_raw_read(&api, &reader, &configuration, version, None).await?;
     }
     let mut files = read_files(&api, version.hash).await?;
-    let mut shown = VersionBody::of(&configuration.name, version);
+    let mut metadata = VersionBody::of(&configuration.name, version);
     let rendering = query.rendering(&api, version)?;
     let body = heavy(move || {
         if let Some(mut rendering) = rendering {
@@ -191,10 +191,10 @@ pub(crate) async fn version(
             }
             if let Ok(rendered) = variables::render(&files, &rendering.values) {
                 files = rendered;
-                shown.hash = rendering.hash.to_string();
+                metadata.hash = rendering.hash.to_string();
             }
         }
-        shown.with(&files, raw)
+        metadata.with(&files, raw)
     })
     .await;
     body.map(Json).map_err(|error| read_error(&error))
@@ -340,7 +340,9 @@ pub(crate) async fn create(
     } = Upload::parse(&write, query.comment, query.allow_empty)?;
     let findings = check::files(&files, allow_empty).await?;
     placeholders::reject(&api, &name, &files).await?;
-    let current = find(&api, &name).ok().map(|(known, _)| known.newest.into());
+    let current = find(&api, &name)
+        .ok()
+        .map(|(existing, _)| existing.newest.into());
     let newest = precondition::revision(&write.headers, current)?;
     let hash = ConfigHash(config::hash(&files));
     let stored = api.backend.view().fleet.body(&hash).cloned();

@@ -22,7 +22,9 @@ pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
         return Ok(());
     }
     let newest = match find(api, name) {
-        Ok((known, _)) => Some(read_files(api, find_version(&known, "newest", "")?.hash).await?),
+        Ok((existing, _)) => {
+            Some(read_files(api, find_version(&existing, "newest", "")?.hash).await?)
+        }
         Err(_) => None,
     };
     let files = files.clone();

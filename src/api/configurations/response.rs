@@ -246,7 +246,7 @@ impl CreatedVersion {
     ) -> CreatedVersion {
         let mut earlier = configuration.versions.iter().rev();
         let earlier =
-            earlier.find(|known| known.number < version.number && known.hash == version.hash);
+            earlier.find(|other| other.number < version.number && other.hash == version.hash);
         CreatedVersion {
             version: VersionBody::of(&configuration.name, version),
             same_bytes_as: earlier.map(|earlier| earlier.number),

@@ -11,8 +11,8 @@ use super::{ConfigurationListQuery, CreateQuery, RawQuery, VersionListQuery};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const ONE: &str = "/api/v1/configurations/{name}";
-const TAG: &str = "The number of the newest version, for use in `If-Match`.";
+const ITEM_PATH: &str = "/api/v1/configurations/{name}";
+const ETAG_DESCRIPTION: &str = "The number of the newest version, for use in `If-Match`.";
 const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
 /// Returns the OpenAPI operations of this module.
@@ -27,14 +27,14 @@ pub(crate) fn operations() -> Vec<Operation> {
         .query::<ConfigurationListQuery>()
         .response::<ConfigurationList>(200, "A page of results"),
         Operation::get(
-            ONE,
+            ITEM_PATH,
             "show_configuration",
             "Get a configuration and its versions",
         )
         .description("Versions are listed newest first.")
         .query::<VersionListQuery>()
         .response::<ConfigurationBody>(200, "The configuration")
-        .response_header("ETag", TAG)
+        .response_header("ETag", ETAG_DESCRIPTION)
         .errors(&[Code::ConfigurationNotFound]),
         Operation::get(
             "/api/v1/configurations/{name}/versions/{version}",
@@ -68,7 +68,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
         create(
             Method::PUT,
-            ONE,
+            ITEM_PATH,
             "put_configuration",
             "Create or update a configuration",
         ),
@@ -106,7 +106,7 @@ fn check_and_delete() -> Vec<Operation> {
         .errors(&[Code::GroupNotFound, Code::InvalidSelector]),
         Operation::write(
             Method::DELETE,
-            ONE,
+            ITEM_PATH,
             "delete_configuration",
             "Delete a configuration with its versions",
         )
@@ -143,7 +143,7 @@ fn create(
         .text_body("text/yaml", EXAMPLE)
         .response::<CreatedVersion>(200, "The newest version, which already has this content")
         .response::<CreatedVersion>(201, "The new version")
-        .response_header("ETag", TAG)
+        .response_header("ETag", ETAG_DESCRIPTION)
         .header("If-Match")
         .header("If-None-Match")
         .errors(&[

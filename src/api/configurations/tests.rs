@@ -48,14 +48,14 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
             }],
         })
     );
-    let whole = app.get("/configurations/edge/versions/1").await.ok(200);
-    assert_eq!(whole["files"][0]["body"], YAML);
-    assert_eq!(whole["hash"], hash);
+    let with_files = app.get("/configurations/edge/versions/1").await.ok(200);
+    assert_eq!(with_files["files"][0]["body"], YAML);
+    assert_eq!(with_files["hash"], hash);
     let newest = app
         .get("/configurations/edge/versions/newest")
         .await
         .ok(200);
-    assert_eq!(newest, whole);
+    assert_eq!(newest, with_files);
 }
 
 /// Reads a path without redaction, as an operator.
@@ -76,9 +76,9 @@ async fn text_and_binary_files_round_trip() {
     });
     let version = post(&app, "multi").json(&body).send().await.ok(201);
     assert_eq!(version["comment"], "first");
-    let whole = raw(&app, "/configurations/multi/versions/1").await;
+    let with_files = raw(&app, "/configurations/multi/versions/1").await;
     assert_eq!(
-        whole["files"],
+        with_files["files"],
         json!([
             {"name": "a.yaml", "content_type": "text/yaml", "size": 6, "body": "x: ä\n"},
             {"name": "b.bin", "content_type": "application/octet-stream", "size": 2, "body_base64": "/wA="},
@@ -103,17 +103,17 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         (&json!(3), &json!(1))
     );
     assert_eq!(upload("a: 1\n").await.ok(200)["version"], 3);
-    let shown = app.get("/configurations/edge").await.ok(200);
-    assert_eq!(shown["newest"], 3);
-    let numbers: Vec<&Value> = shown["versions"]
+    let configuration = app.get("/configurations/edge").await.ok(200);
+    assert_eq!(configuration["newest"], 3);
+    let numbers: Vec<&Value> = configuration["versions"]
         .as_array()
         .unwrap()
         .iter()
         .map(|version| &version["version"])
         .collect();
     assert_eq!(numbers, [3, 2, 1]);
-    let whole = app.get("/configurations/edge/versions/3").await.ok(200);
-    assert_eq!(whole["files"][0]["body"], "a: 1\n");
+    let with_files = app.get("/configurations/edge/versions/3").await.ok(200);
+    assert_eq!(with_files["files"][0]["body"], "a: 1\n");
     let group = json!({"selector": "*", "configuration": {"name": "edge"}});
     let group = app
         .write(Method::PUT, "/groups/all")
@@ -177,8 +177,8 @@ async fn size_limit_is_exactly_one_mebibyte() {
         .send()
         .await
         .ok(201);
-    let whole = app.get("/configurations/big/versions/1").await.ok(200);
-    assert_eq!(whole["files"][0]["body"], largest);
+    let with_files = app.get("/configurations/big/versions/1").await.ok(200);
+    assert_eq!(with_files["files"][0]["body"], largest);
     let larger = format!("{largest} ");
     post(&app, "big")
         .raw("text/yaml", larger)

@@ -65,11 +65,11 @@ pub(super) fn skipped(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
 }
 
 impl Recipients {
-    /// Divides the chosen agents. If the dispatch `waits`, it also reaches agents that are not connected.
+    /// Divides the chosen agents into those that get the instruction and those that are skipped.
     pub(super) async fn of(
         index: &AgentIndex,
         chosen: &[InstanceUid],
-        waits: bool,
+        waits_for_disconnected: bool,
         action: &Action,
         requires: u64,
     ) -> Self {
@@ -78,7 +78,7 @@ impl Recipients {
             for uid in stride {
                 let agent = index.agent(*uid);
                 let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
-                match agent.filter(|_| is_connected || waits) {
+                match agent.filter(|_| is_connected || waits_for_disconnected) {
                     None => recipients.offline += 1,
                     Some(agent) if can_take(&agent.record, action, requires) => {
                         recipients.agents.push(*uid);

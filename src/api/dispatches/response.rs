@@ -262,25 +262,25 @@ fn action(action: &Action) -> DispatchAction {
 }
 
 fn target(target: &Target) -> DispatchTarget {
-    let mut shown = DispatchTarget {
+    let mut body = DispatchTarget {
         selector: target
             .selector()
             .map(|selector| redact::selector(&selector.source)),
         ..DispatchTarget::default()
     };
     match target {
-        Target::Agent(uid) => shown.agent = Some(*uid),
+        Target::Agent(uid) => body.agent = Some(*uid),
         Target::Selector(_) => {}
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}
-            Selection::Agents => shown.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
+            Selection::Agents => body.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
             Selection::Filter { text, excepted } => {
-                shown.filter = Some(redact::selector(text));
-                shown.excepted = Some(*excepted);
+                body.filter = Some(redact::selector(text));
+                body.excepted = Some(*excepted);
             }
         },
     }
-    shown
+    body
 }
 
 pub(super) fn with_deliveries(
@@ -301,7 +301,7 @@ pub(super) fn with_deliveries(
         created_by: summary.created_by,
         deliveries: deliveries
             .into_iter()
-            .map(|one| delivery(view, one))
+            .map(|item| delivery(view, item))
             .collect(),
         expanding: summary.expanding,
         expires_at: summary.expires_at,

@@ -10,19 +10,23 @@ use crate::api::groups::dry_run::ChangeQuery;
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const ALL: &str = "/api/v1/dispatches";
-const ONE: &str = "/api/v1/dispatches/{id}";
+const COLLECTION_PATH: &str = "/api/v1/dispatches";
+const ITEM_PATH: &str = "/api/v1/dispatches/{id}";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_dispatches", "List dispatches, newest first")
-            .description("Deliveries are not included.")
-            .query::<DispatchListQuery>()
-            .response::<DispatchList>(200, "A page of results"),
+        Operation::get(
+            COLLECTION_PATH,
+            "list_dispatches",
+            "List dispatches, newest first",
+        )
+        .description("Deliveries are not included.")
+        .query::<DispatchListQuery>()
+        .response::<DispatchList>(200, "A page of results"),
         Operation::write(
             Method::POST,
-            ALL,
+            COLLECTION_PATH,
             "create_dispatch",
             "Send an instruction to agents",
         )
@@ -49,13 +53,17 @@ pub(crate) fn operations() -> Vec<Operation> {
             Code::LacksCapability,
             Code::TooManyAffected,
         ]),
-        Operation::get(ONE, "show_dispatch", "Get a dispatch and its deliveries")
-            .query::<DispatchListQuery>()
-            .response::<DispatchBody>(200, "The dispatch")
-            .errors(&[Code::DispatchNotFound]),
+        Operation::get(
+            ITEM_PATH,
+            "show_dispatch",
+            "Get a dispatch and its deliveries",
+        )
+        .query::<DispatchListQuery>()
+        .response::<DispatchBody>(200, "The dispatch")
+        .errors(&[Code::DispatchNotFound]),
         Operation::write(
             Method::DELETE,
-            ONE,
+            ITEM_PATH,
             "cancel_dispatch",
             "Cancel queued deliveries",
         )

@@ -126,7 +126,7 @@ impl NewTarget {
 
 impl TargetChoice {
     /// Returns `true` if the dispatch waits for agents that are not connected.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn waits_for_disconnected(&self) -> bool {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 
@@ -189,13 +189,14 @@ async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
     }
 }
 
-/// Proposes the agents of a dispatch for a fixed set, and returns the dispatch as it is afterwards.
+/// Adds a fixed set of agents to a dispatch, and returns the updated dispatch.
 ///
 /// A retry with the same idempotency key resumes an interrupted request, but cannot change a complete set.
 ///
 /// # Errors
 ///
-/// If an entry is not committed. The dispatch then reaches no agent, unless that entry took effect and was the last.
+/// Fails if an entry is not committed. The dispatch then reaches no agent, unless that entry was the last one and
+/// took effect anyway.
 pub(super) async fn add_agents(
     api: &Api,
     write: &WriteRequest,

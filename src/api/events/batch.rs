@@ -51,13 +51,13 @@ impl Observation {
             && !self.summary.differs_from(&other.summary)
     }
 
-    /// The leader and its term, if it has a quorum.
+    /// Returns the leader and its term, if it has a quorum.
     fn leadership(&self) -> Option<(NodeId, u64)> {
         let leader = self.status.leader.filter(|_| self.status.quorum)?;
         Some((leader, self.status.term))
     }
 
-    /// The node properties that cause an event when they change. Lag and sessions change all the time.
+    /// Returns the node properties that cause an event when they change. Lag and sessions change all the time.
     fn node(&self, id: NodeId) -> impl PartialEq {
         let fleet = &self.view.fleet;
         let roles =
@@ -71,7 +71,7 @@ impl Observation {
     }
 }
 
-/// Returns the batch that leads from `old` to `new`.
+/// Returns the events that describe the changes from `old` to `new`.
 pub(super) fn between(
     api: &Api,
     old: &Observation,
@@ -191,11 +191,12 @@ impl BatchBuilder<'_> {
     fn add_groups(&mut self) {
         let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
         let names = new.changed_groups(old);
-        let mut numbers = groups::of_groups(&self.new.index, &names);
+        let mut member_counts = groups::of_groups(&self.new.index, &names);
         for name in names {
             if let Some(group) = new.group(&name) {
-                let numbers = numbers.remove(&name).unwrap_or_default();
-                let item = |role| groups::GroupBody::of(new, group, &numbers).redacted_for(role);
+                let member_counts = member_counts.remove(&name).unwrap_or_default();
+                let item =
+                    |role| groups::GroupBody::of(new, group, &member_counts).redacted_for(role);
                 self.events.push(LiveEvent::by_role(
                     LiveKind::GroupChanged,
                     now.wall_ms,

@@ -77,10 +77,13 @@ impl EventsQuery {
             .iter()
             .all(|pattern| kinds.iter().any(|kind| covers(pattern, kind)))
         {
-            let known: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+            let valid_kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
             return Err(invalid(
                 "kinds",
-                &format!("lists prefixes such as agent.*, or {}", known.join(", ")),
+                &format!(
+                    "lists prefixes such as agent.*, or {}",
+                    valid_kinds.join(", ")
+                ),
             ));
         }
         kinds.retain(|kind| {
@@ -171,7 +174,7 @@ struct OpenStream {
     role: Role,
     subscription: Subscription,
     regions: Option<RegionWatch>,
-    /// The id from which the stream has yet to resume.
+    /// The event id after which the stream resumes. It is `None` once the stream has resumed.
     after: Option<String>,
     /// Boot time of the last chunk.
     written_ms: u64,

@@ -14,7 +14,7 @@ use crate::live::events::{AgentChange, EventBatch, EventId, Ring};
 use crate::live::state::Condition;
 use crate::live::trend::HealthSample;
 
-/// The events of a node.
+/// Distributes a node's events to its open streams.
 pub(in crate::api) struct EventBus {
     pub(super) ring: watch::Sender<Ring>,
     /// Ends all streams.

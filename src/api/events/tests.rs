@@ -94,7 +94,9 @@ impl Client {
     /// Waits for the next chunk, or for the end of the stream.
     async fn chunk(&mut self) -> Option<bytes::Bytes> {
         let chunk = tokio::time::timeout(Duration::from_secs(60), self.body.next()).await;
-        chunk.expect("a chunk or the end").map(Result::unwrap)
+        chunk
+            .expect("the stream should send a chunk or end")
+            .map(Result::unwrap)
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) async fn run_if_requested(
     run_on(api, &api.backend.view(), query, write, proposal).await
 }
 
-/// Like [`run_if_requested`], on the view that the proposal was prepared for.
+/// Like [`run_if_requested`], but uses the view that the proposal was prepared for.
 pub(crate) async fn run_on(
     api: &Api,
     view: &View,

@@ -11,7 +11,7 @@ use crate::api::agents::{STRIDE, body_ref};
 use crate::view::redact;
 
 /// Maximum number of distinct effective configurations to read.
-const SAMPLE: usize = 4;
+const SAMPLE_SIZE: usize = 4;
 /// Total timeout for reading them; some are on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -50,7 +50,7 @@ async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String
         if desired.group.is_none_or(|found| found.name != group.name) {
             continue;
         }
-        if read_hashes.len() == SAMPLE {
+        if read_hashes.len() == SAMPLE_SIZE {
             break;
         }
         read_hashes.push(hash);

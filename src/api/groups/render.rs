@@ -111,7 +111,7 @@ impl GroupChange {
 }
 
 impl PreparedChange {
-    /// The size of the files that have to be checked.
+    /// Returns the size of the files that have to be checked.
     pub(crate) fn new_bytes(&self) -> usize {
         let files = self.new_files.iter().flat_map(|(_, files)| files.iter());
         files.map(|file| file.body.len()).sum()

@@ -28,7 +28,9 @@ impl<'a> AgentScan<'a> {
         }
     }
 
-    /// Covers at least the agents whose group or version differs between two states, and those that match `group`.
+    /// Creates a scan for a change from `before` to `after`.
+    ///
+    /// The scan covers at least the agents whose group or version changes, and the agents that match `group`.
     pub(crate) fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
         let rollouts = after.changed_rollouts(before).into_iter();
         let names: BTreeSet<_> = rollouts

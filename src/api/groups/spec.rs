@@ -10,21 +10,21 @@ use super::{GroupListQuery, PutGroupBody};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const ALL: &str = "/api/v1/groups";
-const ONE: &str = "/api/v1/groups/{name}";
-const TAG: &str = "The revision, for use in `If-Match`.";
+const GROUPS: &str = "/api/v1/groups";
+const GROUP: &str = "/api/v1/groups/{name}";
+const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     let mut operations = vec![
-        Operation::get(ALL, "list_groups", "List groups by name")
+        Operation::get(GROUPS, "list_groups", "List groups by name")
             .query::<GroupListQuery>()
             .response::<GroupList>(200, "A page of results"),
-        Operation::get(ONE, "show_group", "Get a group and its member counts")
+        Operation::get(GROUP, "show_group", "Get a group and its member counts")
             .response::<GroupBody>(200, "The group")
-            .response_header("ETag", TAG)
+            .response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
-        change(Method::PUT, ONE, "put_group", "Create or update a group")
+        change(Method::PUT, GROUP, "put_group", "Create or update a group")
             .description(
                 "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
                  an omitted `version` means the currently newest one. New groups default to slow \
@@ -39,7 +39,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             }))
             .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
             .response::<GroupBody>(201, "The new group")
-            .optional_response_header("ETag", TAG)
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[
                 Code::ComponentsMissing,
                 Code::ConfigurationNotFound,
@@ -48,7 +48,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                 Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),
-        change(Method::DELETE, ONE, "delete_group", "Delete a group")
+        change(Method::DELETE, GROUP, "delete_group", "Delete a group")
             .description("Its agents move to the next matching group.")
             .response::<DeleteDryRun>(200, "With `dry_run`, the affected agents")
             .empty_response(204, "The resource was deleted"),
@@ -89,7 +89,7 @@ fn rollback_operations() -> Vec<Operation> {
         )
         .description("The quarantined version is offered again, starting with ten agents.")
         .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
-        .optional_response_header("ETag", TAG)
+        .optional_response_header("ETag", ETAG_DESCRIPTION)
         .errors(&[Code::NothingQuarantined]),
         change(
             Method::POST,
@@ -99,7 +99,7 @@ fn rollback_operations() -> Vec<Operation> {
         )
         .description("All agents are reverted at once.")
         .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
-        .optional_response_header("ETag", TAG)
+        .optional_response_header("ETag", ETAG_DESCRIPTION)
         .errors(&[Code::NothingToRevert]),
     ]
 }

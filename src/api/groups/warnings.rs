@@ -7,7 +7,7 @@ use super::named_files;
 use crate::api::Api;
 
 /// Maximum number of enrollment tokens listed in a warning.
-const NAMED_MAX: usize = 3;
+const LISTED_TOKENS_MAX: usize = 3;
 
 /// Returns the warnings about a group, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
@@ -27,7 +27,7 @@ fn reported_labels(fleet: &Fleet, group: &Group) -> Option<String> {
         );
     }
     let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(&token.labels));
-    let mut names: Vec<_> = permissive.by_ref().take(NAMED_MAX).collect();
+    let mut names: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     names.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<&str> = names.iter().map(|token| &*token.name).collect();
     let more = if permissive.next().is_some() {

@@ -56,7 +56,7 @@ pub(crate) fn document() -> Value {
     for route in routes() {
         let position = described
             .iter()
-            .position(|one| one.path == route.path && one.method == route.method);
+            .position(|candidate| candidate.path == route.path && candidate.method == route.method);
         let operation = position.map(|at| described.swap_remove(at));
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
         let method = route.method.as_str().to_ascii_lowercase();
@@ -154,11 +154,11 @@ fn describe(route: &Route, operation: &Operation) -> Value {
     described["tags"] = json!([operation.tag]);
     described["summary"] = json!(operation.summary);
     described["description"] = json!(text);
-    let mut all = parameters(operation);
+    let mut all_parameters = parameters(operation);
     if is_read(route) {
-        all.push(parameters::consistent());
+        all_parameters.push(parameters::consistent());
     }
-    described["parameters"] = Value::from(all);
+    described["parameters"] = Value::from(all_parameters);
     if !operation.body.is_empty() {
         let content: Map<String, Value> = operation
             .body

@@ -134,8 +134,8 @@ fn every_reference_resolves_and_every_schema_is_used() {
     let mut used = BTreeSet::new();
     references(&document, &mut used);
     let schemas = document["components"]["schemas"].as_object().unwrap();
-    let known: BTreeSet<String> = schemas.keys().cloned().collect();
-    assert_eq!(used, known);
+    let defined: BTreeSet<String> = schemas.keys().cloned().collect();
+    assert_eq!(used, defined);
 }
 
 fn references(value: &Value, into: &mut BTreeSet<String>) {

@@ -129,12 +129,12 @@ fn check_object(
         }
     }
     for (name, field) in fields {
-        let own = schema["properties"].get(name);
-        let known = own.unwrap_or(&schema["additionalProperties"]);
-        if known.is_null() || known == false {
+        let declared = schema["properties"].get(name);
+        let field_schema = declared.unwrap_or(&schema["additionalProperties"]);
+        if field_schema.is_null() || field_schema == false {
             return Err(format!("{location}: {name} is not in the document"));
         }
-        check_at(document, known, field, &format!("{location}.{name}"))?;
+        check_at(document, field_schema, field, &format!("{location}.{name}"))?;
     }
     Ok(())
 }

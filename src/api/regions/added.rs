@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use super::export::on_behalf;
+use super::export::with_operator_headers;
 use super::remote::{self, READ_TIMEOUT, RegionBody};
 use super::{change, check_name, contact, expect_done};
 use crate::api::Api;
@@ -79,7 +79,7 @@ pub(super) async fn add(
         keys: token.keys,
         addresses: token.addresses,
     };
-    // Everything that this cluster could refuse is checked before the token is spent.
+    // The token works only once, so run all local checks before using it.
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if write.earlier_outcome(&view.fleet)?.is_none() {
@@ -92,33 +92,34 @@ pub(super) async fn add(
             ));
         }
         let own_name = api.cluster_name(&view.fleet);
-        let adding = |own_name, grant, roster| {
+        let add_region = |own_name, grant, roster| {
             change(&name, own_name, RegionStep::Add(Region { grant, roster }))
         };
         apply_to_copy(
             &api,
             &view,
             write.step_origin(),
-            &adding(own_name.clone(), Grant::Read, roster.clone()),
+            &add_region(own_name.clone(), Grant::Read, roster.clone()),
         )?;
         let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
         let (contact, roster) = accept(&api, &write, &link, own_name)
             .await
-            .map_err(|error| not_accepted(&name, &error))?;
+            .map_err(|error| acceptance_error(&name, &error))?;
         expect_done(
             write
                 .propose(
                     &api,
-                    adding(Some(Arc::clone(&contact.invited)), contact.grant, roster),
+                    add_region(Some(Arc::clone(&contact.invited)), contact.grant, roster),
                 )
                 .await?,
         )?;
         api.remote(&name)?
-            .observe(api.backend.now().wall_ms, Ok(contact));
+            .record_contact(api.backend.now().wall_ms, Ok(contact));
     }
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }
 
+/// Accepts the invitation in the other cluster. Returns that cluster's answer and roster.
 async fn accept(
     api: &Api,
     write: &WriteRequest,
@@ -132,7 +133,11 @@ async fn accept(
     };
     let request = remote::request("", Method::POST, ACCEPT_PATH, json!(form).to_string())?;
     let answer = link
-        .call(on_behalf(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX)
+        .call(
+            with_operator_headers(request, write),
+            ACCEPT_TIMEOUT,
+            MESSAGE_BYTES_MAX,
+        )
         .await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
@@ -146,7 +151,7 @@ async fn accept(
     Ok((contact, roster))
 }
 
-fn not_accepted(region: &str, error: &CallError) -> Problem {
+fn acceptance_error(region: &str, error: &CallError) -> Problem {
     if *error == CallError::KeyRefused {
         return Problem::new(
             Code::InvitationRefused,
@@ -157,7 +162,7 @@ fn not_accepted(region: &str, error: &CallError) -> Problem {
         .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
 }
 
-/// `DELETE /regions/{name}`. A region that can be reached also removes its invitation.
+/// `DELETE /regions/{name}`. If the region is reachable, it also removes its invitation for this cluster.
 pub(super) async fn remove(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
@@ -171,15 +176,19 @@ pub(super) async fn remove(
     )?;
     // A replayed request must not affect a region that was added again.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
-        let leaving = async {
+        let notify_region = async {
             remote.check_reachable()?;
             let request = remote.request(Method::DELETE, CONTACT_PATH, String::new())?;
             remote
                 .link
-                .call(on_behalf(request, &write), READ_TIMEOUT, MESSAGE_BYTES_MAX)
+                .call(
+                    with_operator_headers(request, &write),
+                    READ_TIMEOUT,
+                    MESSAGE_BYTES_MAX,
+                )
                 .await
         };
-        if let Err(error) = leaving.await {
+        if let Err(error) = notify_region.await {
             tracing::warn!(
                 region = name,
                 "a removed region may still have an invitation for this cluster: {error}"

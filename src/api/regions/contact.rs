@@ -21,10 +21,10 @@ use crate::regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireR
 const PERIOD: Duration = Duration::from_secs(3);
 /// The time limit of one attempt, which may include a handshake.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a contact waits for the log. The next contact proposes the roster again.
+/// The time limit for writing a roster to the log. After a timeout, the next contact proposes the roster again.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the keys and addresses of this cluster. Voters come first, because the lists are limited.
+/// Returns the keys and addresses of this cluster. Voters come first, because both lists have a size limit.
 pub(super) fn own_roster(api: &Api) -> Roster {
     let (view, status) = (api.backend.view(), api.backend.status());
     let mut peers: Vec<_> = view.fleet.peers().collect();
@@ -52,27 +52,27 @@ pub(super) fn keep_contact(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, 
     Box::pin(async move {
         loop {
             let began_ms = api.backend.now().wall_ms;
-            let mut result = attempt(&api, &remote).await;
-            // The loss of one node is no outage of its region.
+            let mut result = attempt_contact(&api, &remote).await;
+            // One failed node does not mean that its region is down, so retry on a new connection.
             if result.is_err() && remote.link.disconnect() {
-                result = attempt(&api, &remote).await;
+                result = attempt_contact(&api, &remote).await;
             }
-            remote.observe(began_ms, result);
+            remote.record_contact(began_ms, result);
             let (name, roster) = (&remote.link.name, remote.link.roster());
             let regions = Arc::clone(api.backend.view().fleet.regions());
             if regions
                 .added
                 .get(name)
-                .is_some_and(|known| roster.supersedes(&known.roster))
+                .is_some_and(|stored| roster.supersedes(&stored.roster))
             {
-                record(&api, name, RegionStep::UpdateRegion(roster)).await;
+                record_roster(&api, name, RegionStep::UpdateRegion(roster)).await;
             }
             sleep(PERIOD).await;
         }
     })
 }
 
-async fn attempt(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
+async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
     let own = json!(WireRoster::from(own_roster(api))).to_string();
     let request = remote.request(Method::POST, CONTACT_PATH, own)?;
     let answer = remote
@@ -84,14 +84,14 @@ async fn attempt(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
         .link
         .learn(&contact.roster_of(remote.link.roster().lineage)?);
     if !contact.summary.cluster.quorum {
-        // Another node may be on the side of the majority.
+        // The node that answered has no quorum, but another node of the region may have one.
         remote.link.disconnect();
     }
     Ok(contact)
 }
 
 /// Writes the roster of another cluster to the log.
-pub(super) async fn record(api: &Api, region: &str, step: RegionStep) {
+pub(super) async fn record_roster(api: &Api, region: &str, step: RegionStep) {
     let origin = origin::of_node(api.backend.status().node);
     let proposing = api.backend.propose(origin, change(region, None, step));
     if let Ok(Ok(_)) = timeout(RECORD_TIMEOUT, proposing).await {

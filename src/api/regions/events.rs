@@ -1,7 +1,8 @@
 //! `region.changed`, and event streams that span regions.
 //!
-//! A merged stream always contains the stream of this cluster, which checks the caller and sends keep-alives. The
-//! stream of each region is read only as fast as the client reads, and resumes by its own ids after an interruption.
+//! A merged stream always contains the stream of this cluster, which checks the caller and sends keep-alives.
+//! Each region's stream is read only as fast as the client reads. After an interruption, it resumes from the last
+//! event id of that region.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -28,25 +29,28 @@ use crate::regions::frames::{EventData, Frame, FrameParser, is_shared};
 use crate::regions::{CallError, RegionEvents};
 use crate::view::timestamp::rfc3339;
 
-/// A region sends a keep-alive every 15 s. Its stream is opened again after this much silence.
+/// The idle time after which a region's stream is reopened. A region sends a keep-alive every 15 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause before the stream of a region is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 /// The additional pause after a region has refused a stream.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
-/// The states of regions that the client of a stream knows.
+/// Whether each region is reachable, as far as a stream's client knows.
 pub(in crate::api) struct RegionWatch(BTreeMap<Arc<str>, bool>);
 
 impl RegionWatch {
-    /// A new client learns of unreachable regions. One that resumes learns of all, because these events have no id.
-    pub(in crate::api) fn new(api: &Api, resumes: bool) -> Self {
-        let known = api
+    /// Creates the watch for a new or resumed stream.
+    ///
+    /// A new stream begins with an event for each unreachable region. A resumed stream begins with an event for
+    /// every region, because these events have no id and the client may have missed some.
+    pub(in crate::api) fn new(api: &Api, is_resumed: bool) -> Self {
+        let reachable = api
             .remotes()
             .into_iter()
-            .filter(|remote| !resumes && remote.is_reachable() == Some(true));
+            .filter(|remote| !is_resumed && remote.is_reachable() == Some(true));
         Self(
-            known
+            reachable
                 .map(|remote| (Arc::clone(&remote.link.name), true))
                 .collect(),
         )
@@ -54,16 +58,16 @@ impl RegionWatch {
 
     /// Returns the events for the changes since the last call, if there are any.
     pub(in crate::api) fn changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
-        let (mut known, mut objects) = (std::mem::take(&mut self.0), Vec::new());
+        let (mut previous, mut objects) = (std::mem::take(&mut self.0), Vec::new());
         for remote in api.remotes() {
-            let before = known.remove(&remote.link.name);
+            let was_reachable = previous.remove(&remote.link.name);
             if let Some(is_reachable) = remote.is_reachable() {
-                objects.extend((before != Some(is_reachable)).then(|| json!(remote.body())));
+                objects.extend((was_reachable != Some(is_reachable)).then(|| json!(remote.body())));
                 self.0.insert(Arc::clone(&remote.link.name), is_reachable);
             }
         }
         objects.extend(
-            known
+            previous
                 .keys()
                 .map(|name| json!({"name": name, "removed": true})),
         );
@@ -74,19 +78,19 @@ impl RegionWatch {
     }
 }
 
-/// The stream of one region, across interruptions.
-struct Follower {
+/// Reads the event stream of one region, and reopens it after interruptions.
+struct RegionEventReader {
     api: Api,
     remote: Arc<Remote>,
     target: RequestTarget,
-    /// The last id of the region.
+    /// The last event id received from the region.
     after: Option<String>,
     /// Whether events may have been lost because there was no id to resume from.
     has_gap: bool,
     open: Option<(RegionEvents, FrameParser)>,
 }
 
-impl Follower {
+impl RegionEventReader {
     async fn connect(&mut self) -> Result<(), CallError> {
         self.remote.check_reachable()?;
         let target = self.target.with("after", self.after.as_deref()).to_string();
@@ -108,7 +112,7 @@ impl Follower {
         parsed.ok()
     }
 
-    /// Waits for the next frames, however long the region is away.
+    /// Waits for the next frames, however long the region is unreachable.
     async fn next(&mut self) -> Vec<Frame> {
         loop {
             let Some(mut frames) = self.read().await else {
@@ -154,7 +158,7 @@ impl Follower {
     }
 }
 
-/// The frames of a cluster, with its name. `None` ends the merged stream.
+/// A stream of frames from one cluster, tagged with its name. A `None` item ends the merged stream.
 type Source = BoxStream<'static, Option<(Arc<str>, Vec<Frame>)>>;
 
 /// `GET /events` with `region`.
@@ -175,10 +179,10 @@ pub(super) async fn merged(
         .run(api, &own_target(&scope, after.map(|_| &cursor)))
         .await?;
     permit.inspect(RequestPermit::release);
-    let mut followers = Vec::new();
+    let mut readers = Vec::new();
     for remote in &scope.remotes {
         let position = cursor.get(&remote.link.name).map(str::to_owned);
-        followers.push(Follower {
+        readers.push(RegionEventReader {
             api: api.clone(),
             remote: Arc::clone(remote),
             target: scope.target.with("dispatch", None),
@@ -187,8 +191,8 @@ pub(super) async fn merged(
             open: None,
         });
     }
-    // The client reads its lists after the response has begun, so the regions must be subscribed before.
-    let opening: Vec<_> = followers.iter_mut().map(Follower::connect).collect();
+    // The client reads its lists after the response has begun, so subscribe to the regions first.
+    let opening: Vec<_> = readers.iter_mut().map(RegionEventReader::connect).collect();
     for (opened, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
         match opened {
             Err(CallError::Busy) => {
@@ -208,13 +212,10 @@ pub(super) async fn merged(
     }
     let (head, body) = own.into_parts();
     let mut sources = vec![own_source(api.clone(), scope, body)];
-    for follower in followers {
-        let frames = stream::unfold(follower, |mut follower| async move {
-            let frames = follower.next().await;
-            Some((
-                Some((Arc::clone(&follower.remote.link.name), frames)),
-                follower,
-            ))
+    for reader in readers {
+        let frames = stream::unfold(reader, |mut reader| async move {
+            let frames = reader.next().await;
+            Some((Some((Arc::clone(&reader.remote.link.name), frames)), reader))
         });
         sources.push(frames.boxed());
     }
@@ -233,7 +234,7 @@ pub(super) async fn merged(
 /// Returns the request for this cluster's part of a merged stream, which always includes `region.changed`.
 fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
     let changed = LiveKind::RegionChanged.as_str();
-    let target = match (scope.named(), scope.target.get("kinds")) {
+    let target = match (scope.named_region(), scope.target.get("kinds")) {
         (Some(_), _) => scope
             .target
             .with("kinds", Some(changed))
@@ -250,13 +251,13 @@ fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
     )
 }
 
-/// Reads the stream of this cluster. It ends when the regions of the scope change, so that the client reconnects.
+/// Reads the stream of this cluster. The stream ends when the set of regions changes, so that the client reconnects.
 fn own_source(api: Api, scope: Scope, body: Body) -> Source {
     let mut parser = FrameParser::default();
     let frames = body.into_data_stream().flat_map(move |chunk| {
         let mut frames = chunk.ok().and_then(|chunk| parser.push(&chunk).ok());
-        if scope.named().is_some() {
-            // The client has read no list of this cluster.
+        if scope.named_region().is_some() {
+            // The client follows only another region, so a resync of this cluster does not concern it.
             for frame in frames.iter_mut().flatten() {
                 frame
                     .data

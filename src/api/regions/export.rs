@@ -1,4 +1,4 @@
-//! Starts and steers rollouts in another region. That region checks and runs them; see `rollouts::import`.
+//! Starts and controls rollouts in another region. That region checks and runs them; see `rollouts::import`.
 
 use std::time::Duration;
 
@@ -27,11 +27,11 @@ use crate::api::problem::{Code, Problem};
 use crate::api::{Api, idempotency};
 use crate::regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
 
-/// The time limit of a change, which may carry a version.
+/// The time limit for a write request, which may include the files of a version.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Adds the operator, the request id and the idempotency key of `write` to a request.
-pub(super) fn on_behalf(
+pub(super) fn with_operator_headers(
     mut request: http::Request<Bytes>,
     write: &WriteRequest,
 ) -> http::Request<Bytes> {
@@ -45,7 +45,10 @@ pub(super) fn on_behalf(
         ),
         (
             idempotency::HEADER,
-            origin.idempotency.as_ref().map(|given| &*given.key),
+            origin
+                .idempotency
+                .as_ref()
+                .map(|idempotency_key| &*idempotency_key.key),
         ),
     ];
     for (name, value) in headers {
@@ -68,7 +71,7 @@ async fn post(
         return Err(grant::read_only(&api.own_region()));
     }
     let posting = async {
-        let request = on_behalf(remote.request(Method::POST, target, json)?, write);
+        let request = with_operator_headers(remote.request(Method::POST, target, json)?, write);
         wire::parse::<Map<_, _>>(
             remote
                 .link
@@ -90,8 +93,8 @@ async fn post(
     }
 }
 
-/// Sends a command for a rollout. It may be urgent, so it is tried even if the last contact has failed.
-pub(super) async fn steer(
+/// Sends a command for a rollout. The command may be urgent, so it is sent even if the last contact failed.
+pub(super) async fn send_rollout_command(
     api: &Api,
     remote: &Remote,
     target: &RequestTarget,
@@ -101,11 +104,13 @@ pub(super) async fn steer(
     Ok(Json(post(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
 }
 
-/// Starts or previews the rollout of a version of this cluster in a region. The files travel only if it lacks them.
+/// Starts or previews a rollout in another region, using a version from this cluster.
+///
+/// The version's files are sent only if the region does not have them yet.
 pub(in crate::api) async fn start_rollout(
     api: &Api,
     region: &str,
-    wanted: &NewAssignment,
+    assignment: &NewAssignment,
     query: ChangeQuery,
     write: &WriteRequest,
 ) -> Result<Response, Problem> {
@@ -113,15 +118,15 @@ pub(in crate::api) async fn start_rollout(
     remote
         .check_reachable()
         .map_err(|error| remote.missing(api, &error))?;
-    let (configuration, _) = find(api, &wanted.name)?;
-    let number = wanted.version.unwrap_or(configuration.newest);
+    let (configuration, _) = find(api, &assignment.name)?;
+    let number = assignment.version.unwrap_or(configuration.newest);
     let version = find_version(
         &configuration,
         &number.to_string(),
         "/configuration/version",
     )?;
     let mut rollout: Value = write.json()?;
-    rollout["configuration"] = json!({"name": wanted.name, "version": number});
+    rollout["configuration"] = json!({"name": assignment.name, "version": number});
     rollout["max_affected"] = json!(query.max());
     let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
     let send = |files| {

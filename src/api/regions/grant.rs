@@ -14,32 +14,32 @@ use crate::cluster::peer::KeyHash;
 use crate::regions::error::printable;
 use crate::regions::wire::{OPERATOR_HEADER, REGION_HEADER};
 
-/// The maximum length of an operator's name. With the name of the cluster, it fits into an audit record.
+/// The maximum length of an operator's name. The name must fit into an audit record with the cluster name.
 const OPERATOR_BYTES_MAX: usize = 128;
-/// Stands before the name of a cluster in place of the id of a token.
+/// Another cluster has no token, so its token ID is this prefix followed by the cluster's name.
 const TOKEN_PREFIX: &str = "region:";
 
-/// The way in which a route crosses regions.
+/// The kind of a route that accepts the parameter `region`. It determines how the regions' answers are combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sharing {
-    /// A list whose pages are merged.
+pub(super) enum CrossRegionRoute {
+    /// Lists items. The pages from all requested regions are merged into one page.
     List,
-    /// Counts that are added up.
+    /// Counts agents. The counts from all requested regions are added up.
     Counts,
-    /// A summary that is added up.
+    /// Summarizes the fleet. The summaries from all requested regions are added up.
     Summary,
-    /// A stream whose events are interleaved.
+    /// Streams events. The events from all requested regions are interleaved.
     Events,
-    /// An agent, which can be searched in all regions.
+    /// Reads one agent, either from a named region or from whichever region has it.
     Agent,
-    /// An object of one named region.
+    /// Reads an object from a single named region.
     Object,
-    /// A command for a rollout of one named region.
-    Steer,
+    /// Advances, cancels, pauses, resumes or rolls back a rollout in a single named region.
+    RolloutCommand,
 }
 
-impl Sharing {
-    /// Returns `None` for a route that stays within its cluster.
+impl CrossRegionRoute {
+    /// Returns the kind of a route, or `None` if the route is not available across regions.
     pub(super) fn of(method: &Method, path: &str) -> Option<Self> {
         Some(match (method.as_str(), path.strip_prefix("/api/v1")?) {
             ("GET", "/agents" | "/groups" | "/rollouts") => Self::List,
@@ -63,30 +63,32 @@ impl Sharing {
                 | "/rollouts/{id}/pause"
                 | "/rollouts/{id}/resume"
                 | "/rollouts/{id}/rollback",
-            ) => Self::Steer,
+            ) => Self::RolloutCommand,
             _ => return None,
         })
     }
 
-    /// Returns `true` if the route takes `region=*`.
-    pub(super) fn is_merged(self) -> bool {
-        !matches!(self, Self::Object | Self::Steer)
+    /// Returns `true` if the route accepts `region=*`.
+    pub(super) fn allows_all_regions(self) -> bool {
+        !matches!(self, Self::Object | Self::RolloutCommand)
     }
 }
 
-/// The key that the connection of a request has proven. Only the peer listener sets this extension.
+/// The key with which the calling node authenticated its connection. Only the peer listener sets this extension.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) struct RegionKey(pub(super) KeyHash);
 
 /// An authenticated cluster and its invitation.
 #[derive(Debug)]
-pub(in crate::api) struct Invited {
+pub(in crate::api) struct InvitedCluster {
     pub(in crate::api) name: Arc<str>,
     pub(in crate::api) invitation: Invitation,
 }
 
-impl Invited {
-    /// Looks the caller up by its name. Keys are public, so another cluster could list them as its own.
+impl InvitedCluster {
+    /// Looks up the calling cluster by its name, then checks its key.
+    ///
+    /// The key alone does not identify a cluster: keys are public, so another cluster could list them as its own.
     pub(super) fn of(
         api: &Api,
         headers: &HeaderMap,
@@ -112,7 +114,7 @@ impl Invited {
     }
 }
 
-impl FromRequestParts<Api> for Invited {
+impl FromRequestParts<Api> for InvitedCluster {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Problem> {
@@ -120,13 +122,13 @@ impl FromRequestParts<Api> for Invited {
     }
 }
 
-/// Authenticates a request from another cluster. It reads as a viewer, so that secrets stay in this cluster.
+/// Authenticates a request from another cluster. Reads get the viewer role, so that secrets stay in this cluster.
 pub(in crate::api) fn identify<B>(
     api: &Api,
     request: &http::Request<B>,
 ) -> Result<Caller, Problem> {
-    let Invited { name, invitation } =
-        Invited::of(api, request.headers(), request.extensions().get())?;
+    let InvitedCluster { name, invitation } =
+        InvitedCluster::of(api, request.headers(), request.extensions().get())?;
     let is_change = !request.method().is_safe();
     if is_change && invitation.grant == Grant::Read {
         return Err(read_only(&name));
@@ -150,6 +152,7 @@ pub(in crate::api) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
     (caller.credential == Credential::Region).then(|| name.into())
 }
 
+/// Returns the name of the operator for whom another cluster makes a request.
 pub(super) fn operator(headers: &HeaderMap) -> Option<String> {
     let (name, _) = url::form_urlencoded::parse(headers.get(OPERATOR_HEADER)?.as_bytes()).next()?;
     Some(printable(
@@ -157,7 +160,7 @@ pub(super) fn operator(headers: &HeaderMap) -> Option<String> {
     ))
 }
 
-/// Returns the name of another cluster's operator in logs and audit records.
+/// Returns the name under which another cluster's operator appears in logs and audit records.
 pub(super) fn actor(operator: Option<String>, cluster: &str) -> Arc<str> {
     format!("{}@{cluster}", operator.unwrap_or_default()).into()
 }

@@ -25,7 +25,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tower::ServiceExt;
 
-use super::grant::{self, Invited, RegionKey, Sharing};
+use super::grant::{self, CrossRegionRoute, InvitedCluster, RegionKey};
 use super::{change, check_name, contact, expect_done};
 use crate::api::auth::Access;
 use crate::api::extract::{self, ClientAddr, RequestId};
@@ -46,7 +46,7 @@ use crate::tasks::Tasks;
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The time limit for the body of an acceptance or a contact.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The minimum time between two rosters that an invited cluster makes this node write to the log.
+/// The minimum interval at which this node writes an invited cluster's roster to the log.
 const RECORD_PAUSE: Duration = Duration::from_secs(2);
 /// The maximum number of event streams of one invited cluster.
 const STREAMS_MAX: usize = 128;
@@ -59,13 +59,14 @@ const LIMITS: HttpLimits = HttpLimits {
     listener: "peer",
 };
 
+/// Handles the connections of invited clusters.
 #[derive(Clone)]
 struct RegionServer {
     api: Api,
-    /// The router of each invitation, by its hash, and one for unknown callers.
+    /// One router per invitation, keyed by the invitation's hash. The key `None` is for unknown callers.
     routers: Arc<Mutex<BTreeMap<Option<KeyHash>, Router>>>,
     tasks: Tasks,
-    /// The runtime of the API. The peer listener runs on that of Raft, which requests must not delay.
+    /// The runtime of the API. The peer listener runs on Raft's runtime, which requests must not delay.
     runtime: Handle,
 }
 
@@ -79,7 +80,7 @@ impl Api {
         );
         let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
             api: Api {
-                scan_turn: Some(Arc::new(Semaphore::new(1))),
+                scan_limiter: Some(Arc::new(Semaphore::new(1))),
                 ..self.clone()
             },
             routers: Arc::default(),
@@ -104,16 +105,16 @@ impl Api {
 
 /// Held while the roster of an invited cluster is written to the log.
 #[derive(Clone, Default)]
-struct RosterTurn(Arc<tokio::sync::Mutex<()>>);
+struct RosterWriteLock(Arc<tokio::sync::Mutex<()>>);
 
 impl RegionServer {
     fn router_for(&self, request: &Request) -> Router {
-        let invited = Invited::of(&self.api, request.headers(), request.extensions().get());
+        let invited = InvitedCluster::of(&self.api, request.headers(), request.extensions().get());
         let view = self.api.backend.view();
         let invitations = &view.fleet.regions().invitations;
         let mut routers = self.routers.lock();
         routers.retain(|hash, _| {
-            hash.is_none_or(|hash| invitations.values().any(|known| known.hash == hash))
+            hash.is_none_or(|hash| invitations.values().any(|stored| stored.hash == hash))
         });
         let entry = routers.entry(invited.ok().map(|invited| invited.invitation.hash));
         entry.or_insert_with(|| router(&self.api)).clone()
@@ -129,7 +130,7 @@ fn router(shared: &Api) -> Router {
         ..shared.clone()
     };
     let mut routes = router::routes();
-    routes.retain(|route| Sharing::of(&route.method, route.path).is_some());
+    routes.retain(|route| CrossRegionRoute::of(&route.method, route.path).is_some());
     routes.push(Route::new(
         Method::POST,
         ROLLOUT_PATH,
@@ -138,10 +139,10 @@ fn router(shared: &Api) -> Router {
     ));
     router::guarded(api, routes)
         .route(ACCEPT_PATH, post(accept))
-        .route(CONTACT_PATH, post(exchange).delete(leave))
+        .route(CONTACT_PATH, post(exchange_rosters).delete(leave))
         .fallback(grant::deny)
         .method_not_allowed_fallback(grant::deny)
-        .layer(Extension(RosterTurn::default()))
+        .layer(Extension(RosterWriteLock::default()))
         .layer(middleware::from_fn_with_state(
             api.clone(),
             request_layer::handle,
@@ -151,13 +152,13 @@ fn router(shared: &Api) -> Router {
 
 impl RegionHandler for RegionServer {
     fn trusts(&self, key: &KeyHash) -> bool {
-        // Used and expired tokens are included, so that their holders learn the reason.
+        // Used and expired tokens are included, so that their holders learn why they are refused.
         let view = self.api.backend.view();
         view.fleet
             .regions()
             .invitations
             .values()
-            .any(|known| known.hash == *key || known.has_node(key))
+            .any(|stored| stored.hash == *key || stored.has_node(key))
     }
 
     fn serve(
@@ -180,14 +181,14 @@ impl RegionHandler for RegionServer {
         };
         let _runtime = self.runtime.enter();
         let task = self.tasks.spawn(async move {
-            let distrusted = async {
+            let trust_revoked = async {
                 while server.trusts(&key) {
                     sleep(CHECK_PERIOD).await;
                 }
             };
             tokio::select! {
                 _ = net::serve_http(stream, HttpVersion::Http2, handler, LIMITS, &server.tasks) => {}
-                () = distrusted => {}
+                () = trust_revoked => {}
             }
         });
         AbortOnDropHandle::new(task).map(drop).boxed()
@@ -200,7 +201,7 @@ async fn accept(
     Extension(RegionKey(key)): Extension<RegionKey>,
     request: Request,
 ) -> Result<Json<Contact>, Problem> {
-    let (parts, form) = message::<Acceptance>(request).await?;
+    let (parts, form) = read_message::<Acceptance>(request).await?;
     check_name(&form.region)?;
     let view = api.backend.view();
     let found = view
@@ -208,7 +209,7 @@ async fn accept(
         .regions()
         .invitations
         .iter()
-        .find(|(_, known)| known.hash == key);
+        .find(|(_, stored)| stored.hash == key);
     let (name, invitation) = found.ok_or_else(|| {
         Problem::new(
             Code::Unauthenticated,
@@ -240,23 +241,23 @@ async fn accept(
     if invitation.roster.is_none() {
         propose(&api, &parts, name, proposal).await?;
     }
-    describe(&api, Arc::clone(name), invitation.grant).await
+    contact_response(&api, Arc::clone(name), invitation.grant).await
 }
 
-/// Records the roster of the caller, and answers with that of this cluster.
-async fn exchange(
+/// Records the caller's roster, and answers with this cluster's roster.
+async fn exchange_rosters(
     State(api): State<Api>,
-    Invited { name, invitation }: Invited,
-    Extension(RosterTurn(turn)): Extension<RosterTurn>,
+    InvitedCluster { name, invitation }: InvitedCluster,
+    Extension(RosterWriteLock(write_lock)): Extension<RosterWriteLock>,
     request: Request,
 ) -> Result<Json<Contact>, Problem> {
-    let roster = read_roster(&message(request).await?.1)?;
+    let roster = read_roster(&read_message(request).await?.1)?;
     if invitation
         .roster
         .as_ref()
-        .is_some_and(|known| known.lineage != roster.lineage)
+        .is_some_and(|stored| stored.lineage != roster.lineage)
     {
-        // A recovered cluster keeps a key, but its later keys would never be recorded.
+        // A recovered cluster still has a trusted key, but a new lineage, so its rosters would never be recorded.
         return Err(Problem::new(
             Code::Unauthenticated,
             "the cluster was restored and needs a new invitation",
@@ -264,31 +265,31 @@ async fn exchange(
     }
     if invitation
         .roster
-        .is_some_and(|known| roster.supersedes(&known))
+        .is_some_and(|stored| roster.supersedes(&stored))
     {
         // The task outlives the request, so that a caller cannot skip the pause by hanging up.
         let (api, name) = (api.clone(), Arc::clone(&name));
         Tasks::new().spawn(async move {
-            if let Ok(_turn) = turn.try_lock() {
-                contact::record(&api, &name, RegionStep::UpdateInvited(roster)).await;
+            if let Ok(_guard) = write_lock.try_lock() {
+                contact::record_roster(&api, &name, RegionStep::UpdateInvited(roster)).await;
                 sleep(RECORD_PAUSE).await;
             }
         });
     }
-    describe(&api, name, invitation.grant).await
+    contact_response(&api, name, invitation.grant).await
 }
 
 /// Ends the invitation of the caller.
 async fn leave(
     State(api): State<Api>,
-    Invited { name, .. }: Invited,
+    InvitedCluster { name, .. }: InvitedCluster,
     parts: Parts,
 ) -> Result<StatusCode, Problem> {
     propose(&api, &parts, &name, change(&name, None, RegionStep::Revoke)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T), Problem> {
+async fn read_message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T), Problem> {
     let (parts, body) = request.into_parts();
     let body = extract::read(&parts.headers, body, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT).await?;
     let message = extract::json(&parts.headers, &body)?;
@@ -330,7 +331,11 @@ async fn propose(
     expect_done(api.backend.propose(origin(parts, cluster), audited).await?)
 }
 
-async fn describe(api: &Api, invited: Arc<str>, grant: Grant) -> Result<Json<Contact>, Problem> {
+async fn contact_response(
+    api: &Api,
+    invited: Arc<str>,
+    grant: Grant,
+) -> Result<Json<Contact>, Problem> {
     let summary = FleetSummary::of(api, &*api.index().await?, &api.backend.status());
     Ok(Json(Contact {
         invited,

@@ -117,7 +117,7 @@ pub(super) async fn create(
     let text = stored
         .filter(|stored| stored.hash == hash)
         .map(|_| token.encode_invitation());
-    let left_ms = stored.map_or(0, |stored| {
+    let remaining_ms = stored.map_or(0, |stored| {
         stored
             .expires_ms
             .saturating_sub(fleet.deadline_ms(now.fleet_ms))
@@ -130,7 +130,7 @@ pub(super) async fn create(
             .map(|text| format!("printf %s {text} | ampora regions add {own_name} --token-file -")),
         token: text,
         addresses: token.addresses,
-        expires_at: rfc3339(now.wall_ms + left_ms),
+        expires_at: rfc3339(now.wall_ms + remaining_ms),
     };
     Ok((StatusCode::CREATED, Json(body)))
 }

@@ -23,7 +23,7 @@ use http::Method;
 
 pub(super) use self::events::RegionWatch;
 pub(super) use self::export::start_rollout;
-pub(super) use self::grant::{Invited, RegionKey, calling_cluster, identify};
+pub(super) use self::grant::{InvitedCluster, RegionKey, calling_cluster, identify};
 pub(super) use self::read::PageKeys;
 pub(super) use self::remote::RegionRegistry;
 pub(super) use self::spec::{describe_fields, describe_parameter, operations};
@@ -72,7 +72,7 @@ pub(super) fn routes() -> [Route; 6] {
 }
 
 impl Api {
-    /// Returns the name in the log or, before the first invitation, `cluster.name`.
+    /// Returns this cluster's name: the one stored in the log or, before the first invitation, `cluster.name`.
     pub(super) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
         fleet
             .regions()

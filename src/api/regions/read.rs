@@ -34,7 +34,7 @@ pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone, Debug)]
 pub(in crate::api) struct PageKeys {
     pub(in crate::api) page: PageRequest,
-    /// For each item, the bytes by which regions are merged in ascending order, and the key for its token.
+    /// Two keys per item: the sort key for merging the regions' pages, and the key for its `continue` token.
     pub(in crate::api) keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -70,17 +70,17 @@ async fn buffered(response: Response) -> Result<Answer, Problem> {
 }
 
 /// The answers of all clusters in a scope.
-struct Answers {
+struct ClusterAnswers {
     api: Api,
     own: Option<(Arc<str>, Answer)>,
     others: Vec<(Arc<Remote>, Result<Answer, CallError>)>,
 }
 
-/// Parsed answers by cluster, beginning with this one, and the regions without a valid answer.
+/// The parsed answer of each cluster, with this cluster's first, and the regions that gave no valid answer.
 type Parsed<T> = (Vec<(Arc<str>, T)>, Vec<MissingRegion>);
 
-impl Answers {
-    /// Asks all clusters at the same time. `target_of` returns the request for the cluster with a name.
+impl ClusterAnswers {
+    /// Asks all clusters at the same time. `target_of` maps a cluster's name to the request for that cluster.
     async fn gather(
         api: &Api,
         scope: &Scope,
@@ -90,14 +90,14 @@ impl Answers {
     ) -> Result<Self, Problem> {
         let permit = local.request.extensions().get::<RequestPermit>().cloned();
         let own = async {
-            let answer = match scope.named() {
+            let answer = match scope.named_region() {
                 Some(_) => None,
                 None => match local.run(api, &target_of(&scope.own_name)).await {
                     Err(problem) if problem.code() == Code::AgentNotFound && scope.is_all() => None,
                     answer => Some(buffered(with_positions(answer?).await?).await?),
                 },
             };
-            // Waiting for a slow region must not use up the slots of local requests. Each region has its own.
+            // Waiting for a slow region must not use up the slots of local requests. Each region has its own limit.
             permit.inspect(RequestPermit::release);
             Ok::<_, Problem>(answer.map(|answer| (Arc::clone(&scope.own_name), answer)))
         };
@@ -107,7 +107,7 @@ impl Answers {
             calls.push(async move { (Arc::clone(remote), remote.get(&target, bytes_max).await) });
         }
         let (own, others) = tokio::try_join!(own, async { Ok(join_all(calls).await) })?;
-        if let (Some(remote), [(_, Err(error))]) = (scope.named(), &others[..])
+        if let (Some(remote), [(_, Err(error))]) = (scope.named_region(), &others[..])
             && let Some(problem) = refusal(&remote.link.name, error)
         {
             return Err(problem);
@@ -119,7 +119,7 @@ impl Answers {
         })
     }
 
-    async fn of_totals(api: &Api, scope: &Scope, local: LocalCall) -> Result<Self, Problem> {
+    async fn gather_totals(api: &Api, scope: &Scope, local: LocalCall) -> Result<Self, Problem> {
         Self::gather(api, scope, local, TOTALS_BYTES_MAX, &|_| {
             scope.target.clone()
         })
@@ -169,9 +169,9 @@ impl Answers {
         if self.is_stale() {
             headers.insert(STALE, HeaderValue::from_static("true"));
         }
-        let turn = Arc::clone(&self.api.regions.merging).lock_owned().await;
+        let guard = Arc::clone(&self.api.regions.merge_lock).lock_owned().await;
         let merging = blocking(move || {
-            let _turn = turn;
+            let _guard = guard;
             merge(&self)
         });
         Ok((headers, merging.await??).into_response())
@@ -212,11 +212,11 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
         }
     };
     let target = target.with("limit", Some(&page.limit.to_string()));
-    let answers = Answers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| {
+    let answers = ClusterAnswers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| {
         target.with("continue", cursor.get(name))
     })
     .await?;
-    let merge = move |answers: &Answers| {
+    let merge = move |answers: &ClusterAnswers| {
         let (parts, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
         let (items, has_more) = pages::merge(&parts, page.limit, &mut cursor);
         let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
@@ -242,50 +242,50 @@ pub(super) async fn counts(
     scope: &Scope,
     local: LocalCall,
 ) -> Result<Response, Problem> {
-    let merge = |answers: &Answers| {
+    let merge = |answers: &ClusterAnswers| {
         let (parts, missing) = answers.parse(wire::parse)?;
         Ok(answers.render(
             CountTotals::sum(parts.into_iter().map(|(_, part)| part)),
             &missing,
         ))
     };
-    Answers::of_totals(api, scope, local)
+    ClusterAnswers::gather_totals(api, scope, local)
         .await?
         .respond(merge)
         .await
 }
 
-/// Adds up summaries. Without any, it fails, because zeros would look like a healthy fleet.
+/// Adds up summaries. Fails if no cluster has answered, because zeros would look like a healthy fleet.
 pub(super) async fn summary(
     api: &Api,
     scope: &Scope,
     local: LocalCall,
 ) -> Result<Response, Problem> {
-    let merge = |answers: &Answers| {
+    let merge = |answers: &ClusterAnswers| {
         let (parts, mut missing) = answers.parse(wire::parse)?;
         match missing.pop_if(|_| parts.is_empty()) {
             Some(region) => Err(region.into()),
             None => Ok(answers.render(SummaryTotals::sum(parts.into_iter()), &missing)),
         }
     };
-    Answers::of_totals(api, scope, local)
+    ClusterAnswers::gather_totals(api, scope, local)
         .await?
         .respond(merge)
         .await
 }
 
-/// Returns an object of one region. An agent that several regions know is taken from one where it is connected.
+/// Returns an object from one region. If several regions know an agent, prefers a region where it is connected.
 pub(super) async fn object(
     api: &Api,
     scope: &Scope,
     local: LocalCall,
 ) -> Result<Response, Problem> {
-    let mut answers = Answers::gather(api, scope, local, OBJECT_BYTES_MAX, &|_| {
+    let mut answers = ClusterAnswers::gather(api, scope, local, OBJECT_BYTES_MAX, &|_| {
         scope.target.clone()
     })
     .await?;
     answers.others.retain(|(_, answer)| !matches!(answer, Err(CallError::Refused { code, .. }) if code == Code::AgentNotFound.as_str()));
-    let choose = |answers: &Answers| {
+    let choose = |answers: &ClusterAnswers| {
         let (found, mut missing) = answers.parse(wire::parse::<Map<String, Value>>)?;
         let best = found
             .into_iter()

@@ -37,7 +37,7 @@ pub(in crate::api) struct RegionRegistry {
     pub(super) started: OnceLock<(Arc<NodeKey>, Tasks)>,
     remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,
     /// Held while answers are merged, which takes several times their size in memory.
-    pub(super) merging: Arc<tokio::sync::Mutex<()>>,
+    pub(super) merge_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A region that this cluster has added.
@@ -94,7 +94,7 @@ pub(super) struct MissingRegion {
 }
 
 impl Api {
-    /// Returns the regions of the fleet by name. Starts contacting new ones, and stops for removed ones.
+    /// Returns all regions, sorted by name. Also starts contacting new regions and stops contacting removed ones.
     pub(super) fn remotes(&self) -> Vec<Arc<Remote>> {
         let Some((key, tasks)) = self.regions.started.get() else {
             return Vec::new();
@@ -105,14 +105,15 @@ impl Api {
             let is_same = |region: &Region| {
                 (region.roster.lineage, region.grant) == (remote.lineage, remote.grant)
             };
-            let stays = regions.added.get(name).is_some_and(is_same)
+            let is_current = regions.added.get(name).is_some_and(is_same)
                 && regions.name.as_ref() == Some(&remote.own_name);
-            if !stays {
-                let _no_contact_ends = remote.health.lock();
+            if !is_current {
+                // The lock keeps a contact that ends right now from setting the metric again.
+                let _health_guard = remote.health.lock();
                 remote.ended.cancel();
                 telemetry::regions::set_reachable(name, None);
             }
-            stays
+            is_current
         });
         for (name, region) in &regions.added {
             let remote = remotes.entry(Arc::clone(name)).or_insert_with(|| {
@@ -172,7 +173,7 @@ impl Remote {
         request(&self.own_name, method, target, json)
     }
 
-    /// Returns the failure of the last contact, so that no request waits for a region that is known to be away.
+    /// Fails if the last contact failed, so that no request waits for a region that is known to be unreachable.
     pub(super) fn check_reachable(&self) -> Result<(), CallError> {
         self.health.lock().failure.clone().map_or(Ok(()), Err)
     }
@@ -194,7 +195,7 @@ impl Remote {
     }
 
     /// Records the result of a contact that began at `wall_ms`.
-    pub(super) fn observe(&self, wall_ms: u64, result: Result<Contact, CallError>) {
+    pub(super) fn record_contact(&self, wall_ms: u64, result: Result<Contact, CallError>) {
         let (region, mut health) = (&self.link.name, self.health.lock());
         if self.ended.is_cancelled() {
             return;
@@ -212,7 +213,7 @@ impl Remote {
             .err();
     }
 
-    /// Returns `None` until the first contact has ended.
+    /// Returns whether the last contact succeeded, or `None` until the first contact has ended.
     pub(super) fn is_reachable(&self) -> Option<bool> {
         let health = self.health.lock();
         (health.last.is_some() || health.failure.is_some()).then_some(health.failure.is_none())
@@ -243,6 +244,7 @@ impl Remote {
         }
     }
 
+    /// Describes this region for the `incomplete` list of a response.
     pub(super) fn missing(&self, api: &Api, error: &CallError) -> MissingRegion {
         let (now_ms, health) = (api.backend.now().wall_ms, self.health.lock());
         MissingRegion {
@@ -252,7 +254,7 @@ impl Remote {
         }
     }
 
-    /// Converts a failed call to the problem for the operator.
+    /// Converts a failed call to the problem that is returned to the operator.
     pub(super) fn problem(&self, api: &Api, error: &CallError) -> Problem {
         refusal(&self.link.name, error).unwrap_or_else(|| self.missing(api, error).into())
     }
@@ -266,7 +268,7 @@ pub(super) fn refusal(region: &str, error: &CallError) -> Option<Problem> {
     // A 401 would sign the operator out of this cluster.
     let code = Code::ALL
         .iter()
-        .find(|known| known.as_str() == code && **known != Code::Unauthenticated)?;
+        .find(|candidate| candidate.as_str() == code && **candidate != Code::Unauthenticated)?;
     Some(Problem::new(*code, format_args!("{region}: {detail}")))
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::added::{NewRegion, RegionList};
-use super::grant::Sharing;
+use super::grant::CrossRegionRoute;
 use super::invitations::{CreatedInvitation, InvitationList, NewInvitation};
 use super::remote::{MissingRegion, RegionBody};
 use crate::api::cluster::NoQuery;
@@ -15,7 +15,7 @@ use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
 /// The schemas that get the field `region`.
-const OF_ONE_REGION: [&str; 10] = [
+const SCHEMAS_WITH_REGION: [&str; 10] = [
     "Agent",
     "AgentRow",
     "Components",
@@ -28,7 +28,7 @@ const OF_ONE_REGION: [&str; 10] = [
     "SuggestionList",
 ];
 /// The schemas that get the field `incomplete`.
-const MERGED: [&str; 6] = [
+const SCHEMAS_WITH_INCOMPLETE: [&str; 6] = [
     "Agent",
     "AgentList",
     "CountsByKey",
@@ -72,9 +72,9 @@ pub(in crate::api) fn describe_parameter(
     method: &Method,
     path: &str,
 ) -> Option<(Value, Vec<Code>)> {
-    let sharing = Sharing::of(method, path)?;
+    let route_kind = CrossRegionRoute::of(method, path)?;
     let name = "[a-z0-9][a-z0-9-]{0,30}";
-    let (text, pattern) = if sharing.is_merged() {
+    let (text, pattern) = if route_kind.allows_all_regions() {
         (
             "The name of a cluster, or `*` for this one and all its regions. Waits at most 2 s for them.",
             format!("^(\\*|{name})$"),
@@ -90,7 +90,7 @@ pub(in crate::api) fn describe_parameter(
         Code::RegionNotFound,
         Code::RegionUnreachable,
     ];
-    if sharing == Sharing::Steer {
+    if route_kind == CrossRegionRoute::RolloutCommand {
         codes.extend([Code::RegionForbidden, Code::RegionReadOnly]);
     }
     let schema = json!({"type": "string", "pattern": pattern});
@@ -111,11 +111,11 @@ pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
         "description": "With `region`: the regions whose data is missing.",
     });
     for (names, field, schema) in [
-        (&OF_ONE_REGION[..], "region", region),
-        (&MERGED[..], "incomplete", incomplete),
+        (&SCHEMAS_WITH_REGION[..], "region", region),
+        (&SCHEMAS_WITH_INCOMPLETE[..], "incomplete", incomplete),
     ] {
         for name in names {
-            // A wrong name leaves an unused schema, which a test of the document finds.
+            // A wrong name leaves an unused schema, which a test of the OpenAPI document detects.
             schemas.entry((*name).to_owned()).or_default()["properties"][field] = schema.clone();
         }
     }

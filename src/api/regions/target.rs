@@ -9,7 +9,7 @@ use axum::response::Response;
 use http::Uri;
 use url::form_urlencoded;
 
-use super::grant::{RegionKey, Sharing};
+use super::grant::{CrossRegionRoute, RegionKey};
 use super::remote::Remote;
 use super::{events, export, read};
 use crate::api::agents::filter::invalid;
@@ -63,14 +63,14 @@ impl fmt::Display for RequestTarget {
     }
 }
 
-/// The handler of this cluster, with the request for it.
+/// A request together with the local handler that can answer it.
 pub(super) struct LocalCall {
     pub(super) request: Request,
     next: Next,
 }
 
 impl LocalCall {
-    /// Runs the handler with another query.
+    /// Runs the local handler, with the path and query replaced by `target`.
     pub(super) async fn run(
         mut self,
         api: &Api,
@@ -86,7 +86,7 @@ impl LocalCall {
     }
 }
 
-/// The clusters that a request asks.
+/// The clusters to which a request is addressed.
 pub(super) struct Scope {
     /// The value of `region`.
     pub(super) region: String,
@@ -101,13 +101,13 @@ impl Scope {
         self.region == "*"
     }
 
-    /// Returns the other region, if the request names one.
-    pub(super) fn named(&self) -> Option<&Arc<Remote>> {
+    /// Returns the region that the request names, or `None` for `*` and for this cluster.
+    pub(super) fn named_region(&self) -> Option<&Arc<Remote>> {
         self.remotes.first().filter(|_| !self.is_all())
     }
 }
 
-/// Answers an authorized request.
+/// Routes an authorized request according to its parameter `region`.
 pub(in crate::api) async fn dispatch(
     api: &Api,
     request: Request,
@@ -117,7 +117,8 @@ pub(in crate::api) async fn dispatch(
         request.uri().path(),
         request.uri().query().unwrap_or_default(),
     );
-    let sharing = matched(&request).and_then(|path| Sharing::of(request.method(), path));
+    let route_kind =
+        matched(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
     if request.extensions().get::<RegionKey>().is_some() {
         return answer_region(api, LocalCall { request, next }, &target).await;
     }
@@ -125,7 +126,8 @@ pub(in crate::api) async fn dispatch(
         return Ok(freshness::read(api, request, next).await);
     };
     // Some handlers ignore their query, and would act on this cluster instead of the named one.
-    let sharing = sharing.ok_or_else(|| invalid("region", "is not a parameter of this call"))?;
+    let route_kind =
+        route_kind.ok_or_else(|| invalid("region", "is not a parameter of this call"))?;
     if target
         .query
         .iter()
@@ -145,7 +147,7 @@ pub(in crate::api) async fn dispatch(
     }
     let own_name = api.own_region();
     let remotes = match &*region {
-        "*" if sharing.is_merged() => api.remotes(),
+        "*" if route_kind.allows_all_regions() => api.remotes(),
         "*" => return Err(invalid("region", "must name one region in this call")),
         name if *name == *own_name => Vec::new(),
         name => vec![api.remote(name)?],
@@ -157,20 +159,24 @@ pub(in crate::api) async fn dispatch(
         remotes,
     };
     let local = LocalCall { request, next };
-    match sharing {
-        Sharing::List => read::list(api, &scope, local).await,
-        Sharing::Counts => read::counts(api, &scope, local).await,
-        Sharing::Summary => read::summary(api, &scope, local).await,
-        Sharing::Agent | Sharing::Object => read::object(api, &scope, local).await,
-        Sharing::Events => events::merged(api, scope, local).await,
-        Sharing::Steer => match scope.named() {
-            Some(remote) => export::steer(api, remote, &scope.target, local.request).await,
+    match route_kind {
+        CrossRegionRoute::List => read::list(api, &scope, local).await,
+        CrossRegionRoute::Counts => read::counts(api, &scope, local).await,
+        CrossRegionRoute::Summary => read::summary(api, &scope, local).await,
+        CrossRegionRoute::Agent | CrossRegionRoute::Object => {
+            read::object(api, &scope, local).await
+        }
+        CrossRegionRoute::Events => events::merged(api, scope, local).await,
+        CrossRegionRoute::RolloutCommand => match scope.named_region() {
+            Some(remote) => {
+                export::send_rollout_command(api, remote, &scope.target, local.request).await
+            }
             None => local.run(api, &scope.target).await,
         },
     }
 }
 
-/// Answers another cluster, with the data of this one only.
+/// Answers a request from another cluster, using only the data of this cluster.
 async fn answer_region(
     api: &Api,
     local: LocalCall,

@@ -1,7 +1,7 @@
 //! Starts a rollout for an operator of another cluster, within the limits of its invitation.
 //!
-//! The version is stored in the configuration `CLUSTER.NAME`. Under its own name, it would become the newest version
-//! of a local configuration, and could reach groups outside of the invitation.
+//! The version is stored in the configuration `CLUSTER.NAME`. Without that prefix, it would become the newest version
+//! of a local configuration, and could reach groups that the invitation does not cover.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::plan::invalid;
 use super::preview::{RolloutPreview, visit_members};
-use super::start::{NewRollout, Starter, created};
+use super::start::{NewRollout, RolloutStarter, created};
 use crate::api::Api;
 use crate::api::agents::parse_selector;
 use crate::api::configurations::{check, metas, parts};
 use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::problem::{Code, Problem};
-use crate::api::regions::Invited;
+use crate::api::regions::InvitedCluster;
 use crate::api::reject::{outcome_error, validate_name};
 use crate::regions::wire::ExportedRollout;
 use crate::view::redact;
@@ -37,7 +37,7 @@ const CONFIGURATIONS_MAX: usize = 100;
 /// `POST /region/v1/rollouts`.
 pub(in crate::api) async fn import(
     State(api): State<Api>,
-    invited: Invited,
+    invited: InvitedCluster,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
@@ -74,7 +74,7 @@ pub(in crate::api) async fn import(
             &format!("the name {name} is too long"),
         )
     })?;
-    let starter = Starter {
+    let starter = RolloutStarter {
         api: &api,
         write: &write,
         query,
@@ -90,19 +90,19 @@ pub(in crate::api) async fn import(
         let files = files.ok_or_else(|| invalid("/files", "the files do not have this hash"))?;
         return store(&starter, start, files, &comment).await;
     }
-    let known = fleet.configuration(&name).and_then(|known| {
-        known
+    let stored = fleet.configuration(&name).and_then(|stored| {
+        stored
             .versions
             .iter()
             .rfind(|version| version.hash.to_string() == hash)
     });
-    let known = known.ok_or_else(|| {
+    let stored = stored.ok_or_else(|| {
         Problem::new(
             Code::VersionNotFound,
             format_args!("{name} has no version with this hash"),
         )
     })?;
-    start.version = Some(known.number);
+    start.version = Some(stored.number);
     starter.run(start).await
 }
 
@@ -125,11 +125,11 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
             "a rollout of another cluster must roll back by itself, because the link may be cut",
         ));
     }
-    let (gates, own) = (plan.gates, Gates::default());
-    if gates.min_agents < own.min_agents
+    let (gates, defaults) = (plan.gates, Gates::default());
+    if gates.min_agents < defaults.min_agents
         || Gate::ALL
             .iter()
-            .any(|gate| gates.percent.get(*gate) > own.percent.get(*gate))
+            .any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
     {
         return Err(Problem::at(
             Code::RegionForbidden,
@@ -155,7 +155,7 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
 /// Checks the members of the group against the selector and the limit of the invitation.
 async fn check_members(
     fleet: &Fleet,
-    Invited { name, invitation }: &Invited,
+    InvitedCluster { name, invitation }: &InvitedCluster,
     start: &StartRollout,
 ) -> Result<(), Problem> {
     let group = &start.group;
@@ -199,23 +199,23 @@ async fn check_members(
     }
 }
 
-/// Refuses to add to a configuration of local operators, and limits the configurations of a cluster.
+/// Checks that no local operator has created a version of `name`, and that `cluster` may store the configuration.
 fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Problem> {
     let (prefix, suffix) = (format!("{cluster}."), format!("@{cluster}"));
-    let stored = fleet
+    let stored_count = fleet
         .configurations(Some(&prefix))
-        .take_while(|known| known.name.starts_with(&prefix))
+        .take_while(|existing| existing.name.starts_with(&prefix))
         .count();
     let detail = match fleet.configuration(name) {
-        Some(known)
-            if !known
+        Some(existing)
+            if !existing
                 .versions
                 .iter()
                 .all(|version| version.created_by.ends_with(&suffix)) =>
         {
             format!("{name} has versions of local operators")
         }
-        None if stored >= CONFIGURATIONS_MAX => {
+        None if stored_count >= CONFIGURATIONS_MAX => {
             format!("{cluster} may store {CONFIGURATIONS_MAX} configurations")
         }
         Some(_) | None => return Ok(()),
@@ -229,12 +229,12 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
 
 /// Stores a version if its rollout would start, and answers with the preview. A dry run stores nothing.
 async fn store(
-    starter: &Starter<'_>,
+    starter: &RolloutStarter<'_>,
     mut start: StartRollout,
     files: Files,
     comment: &str,
 ) -> Result<Response, Problem> {
-    let Starter {
+    let RolloutStarter {
         api, write, query, ..
     } = *starter;
     check::files(&files, false).await?;

@@ -1,4 +1,4 @@
-//! `/rollouts`: starts, lists and steers rollouts.
+//! `/rollouts`: starts, lists and controls rollouts.
 
 mod import;
 mod plan;
@@ -53,12 +53,12 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<RolloutListQuery>,
 ) -> Result<(Extension<PageKeys>, Json<RolloutList>), Problem> {
-    let wanted = query.state.as_deref();
-    if wanted.is_some_and(|state| state != "open" && !STATES.contains(&state)) {
+    let state_filter = query.state.as_deref();
+    if state_filter.is_some_and(|state| state != "open" && !STATES.contains(&state)) {
         let detail = format!("state must be open or one of {}", STATES.join(", "));
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
-    let filters = [query.group.as_deref(), wanted];
+    let filters = [query.group.as_deref(), state_filter];
     let page = PageRequest::new(ListKind::Rollouts, query.limit.as_deref(), &filters)?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
@@ -77,7 +77,7 @@ pub(crate) async fn list(
                 .as_ref()
                 .is_none_or(|name| **name == *record.group)
         })
-        .filter(|record| match wanted {
+        .filter(|record| match state_filter {
             None => true,
             Some("open") => record.is_open(),
             Some(state) => state == phase::state(&view.fleet, record),
@@ -123,7 +123,7 @@ pub(crate) async fn pause(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
-    steer(&api, &id, RolloutCommand::Pause, &write).await
+    propose_command(&api, &id, RolloutCommand::Pause, &write).await
 }
 
 /// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
@@ -132,7 +132,7 @@ pub(crate) async fn resume(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
-    steer(&api, &id, RolloutCommand::Resume, &write).await
+    propose_command(&api, &id, RolloutCommand::Resume, &write).await
 }
 
 /// `POST /rollouts/{id}/rollback`: restores the previous version.
@@ -141,7 +141,7 @@ pub(crate) async fn rollback(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
-    steer(&api, &id, RolloutCommand::RollBack, &write).await
+    propose_command(&api, &id, RolloutCommand::RollBack, &write).await
 }
 
 /// The query of `POST /rollouts/{id}/advance`.
@@ -161,7 +161,7 @@ pub(crate) async fn advance(
     QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
     write: WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
-    steer(&api, &id, RolloutCommand::Advance { stage }, &write).await
+    propose_command(&api, &id, RolloutCommand::Advance { stage }, &write).await
 }
 
 /// `POST /rollouts/{id}/cancel`: withdraws a rollout that has made no offer.
@@ -170,10 +170,10 @@ pub(crate) async fn cancel(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
-    steer(&api, &id, RolloutCommand::Cancel, &write).await
+    propose_command(&api, &id, RolloutCommand::Cancel, &write).await
 }
 
-async fn steer(
+async fn propose_command(
     api: &Api,
     id: &str,
     to: RolloutCommand,

@@ -218,7 +218,7 @@ impl RolloutWindow {
             ));
         }
         Ok(ChangeWindow {
-            days: DAYS.map(|day| self.days.iter().any(|given| given == day)),
+            days: DAYS.map(|day| self.days.iter().any(|listed| listed == day)),
             from_minute,
             to_minute,
             time_zone: Arc::clone(&self.time_zone),

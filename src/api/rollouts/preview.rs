@@ -1,4 +1,4 @@
-//! Names the agents of each stage before a rollout starts.
+//! Lists the agents of each stage before a rollout starts.
 
 use std::sync::Arc;
 
@@ -117,24 +117,24 @@ impl StagePreview {
     }
 }
 
-/// Returns 422 `stage_empty` if the selector of a stage matches no member of a known group.
+/// Returns 422 `stage_empty` if the group exists and a stage's selector matches none of its members.
 pub(super) async fn require_members(
     fleet: &Fleet,
     group: &str,
     plan: &StagedPlan,
 ) -> Result<(), Problem> {
     let stages = plan.stages.iter().enumerate();
-    let mut empty: Vec<_> = stages
+    let mut unmatched: Vec<_> = stages
         .filter_map(|(index, stage)| Some((index, stage.selector()?)))
         .collect();
-    if empty.is_empty() || fleet.group(group).is_none() {
+    if unmatched.is_empty() || fleet.group(group).is_none() {
         return Ok(());
     }
     visit_members(fleet, group, |agent| {
-        empty.retain(|(_, selector)| !selector.matches(agent))
+        unmatched.retain(|(_, selector)| !selector.matches(agent))
     })
     .await;
-    empty.first().map_or(Ok(()), |(index, _)| {
+    unmatched.first().map_or(Ok(()), |(index, _)| {
         let detail = format!("stage {} matches no agent of group {group}", index + 1);
         Err(Problem::at(
             Code::StageEmpty,

@@ -28,7 +28,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get("/api/v1/rollouts/{id}", "show_rollout", "Get a rollout")
             .response::<RolloutBody>(200, "The rollout")
             .errors(&[Code::InvalidParameter, Code::RolloutNotFound]),
-        steer(
+        command_operation(
             "/api/v1/rollouts/{id}/pause",
             "pause_rollout",
             "Pause a rollout",
@@ -38,13 +38,13 @@ pub(crate) fn operations() -> Vec<Operation> {
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
         )
         .errors(&[Code::RolloutSettled]),
-        steer(
+        command_operation(
             "/api/v1/rollouts/{id}/resume",
             "resume_rollout",
             "Resume a paused rollout",
         )
         .description("The gates count from zero."),
-        steer(
+        command_operation(
             "/api/v1/rollouts/{id}/rollback",
             "roll_back_rollout",
             "Roll back to the previous version",
@@ -54,7 +54,7 @@ pub(crate) fn operations() -> Vec<Operation> {
              previous version, offers stop and agents keep their current configuration.",
         )
         .errors(&[Code::NothingToRevert]),
-        steer(
+        command_operation(
             "/api/v1/rollouts/{id}/advance",
             "advance_rollout",
             "Advance to the next stage",
@@ -70,7 +70,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             Code::RolloutPaused,
             Code::RolloutSettled,
         ]),
-        steer(
+        command_operation(
             "/api/v1/rollouts/{id}/cancel",
             "cancel_rollout",
             "Cancel a rollout that has made no offer",
@@ -118,7 +118,7 @@ fn start() -> Operation {
     ])
 }
 
-fn steer(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
+fn command_operation(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(Method::POST, path, id, summary)
         .response::<RolloutBody>(200, "The rollout")
         .errors(&[

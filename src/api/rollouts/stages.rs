@@ -65,7 +65,7 @@ impl StageGates {
     }
 }
 
-/// Returns all planned stages. `soaks_until_ms` is the wall time at which the current one has soaked.
+/// Returns all planned stages. `soaks_until_ms` is the wall time at which the current stage's soak time ends.
 pub(super) fn of(
     record: &RolloutRecord,
     rules: RolloutRules,

@@ -129,7 +129,7 @@ pub(crate) async fn start(
     if let Some(region) = form.region.filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, &form.configuration, query, &write).await;
     }
-    let starter = Starter {
+    let starter = RolloutStarter {
         api: &api,
         write: &write,
         query,
@@ -139,14 +139,14 @@ pub(crate) async fn start(
 }
 
 /// Checks and proposes a rollout in this cluster.
-pub(super) struct Starter<'a> {
+pub(super) struct RolloutStarter<'a> {
     pub(super) api: &'a Api,
     pub(super) write: &'a WriteRequest,
     pub(super) query: ChangeQuery,
     pub(super) allow_missing: bool,
 }
 
-impl Starter<'_> {
+impl RolloutStarter<'_> {
     /// Starts the rollout, or previews it in a dry run.
     pub(super) async fn run(&self, mut start: StartRollout) -> Result<Response, Problem> {
         let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&start.group)));
@@ -184,15 +184,15 @@ impl Starter<'_> {
         if let Proposal::PutRenderedGroup(_, rendered) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
-        let given = Box::new(start.clone());
+        let boxed_start = Box::new(start.clone());
         let proposal = match &write.invited {
-            Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(given)),
-            None => Proposal::StartRollout(given),
+            Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(boxed_start)),
+            None => Proposal::StartRollout(boxed_start),
         };
         // A rejection is left for `apply`, because this node may be behind.
-        let tried = dry_run::apply_to_copy(api, view, write.step_origin(), &proposal);
+        let simulated = dry_run::apply_to_copy(api, view, write.step_origin(), &proposal);
         if !self.allow_missing
-            && let Ok((after, _)) = tried
+            && let Ok((after, _)) = simulated
         {
             prepared
                 .check_components(api, &after.fleet, &start.group)

@@ -37,14 +37,14 @@ async fn put(app: &TestApp, version: u32, pace: &str) -> Value {
     put.send().await.json()
 }
 
-async fn steer(app: &TestApp, id: &str, to: &str) -> TestResponse {
-    let path = format!("/rollouts/{id}/{to}");
+async fn command(app: &TestApp, id: &str, action: &str) -> TestResponse {
+    let path = format!("/rollouts/{id}/{action}");
     app.write(Method::POST, &path).send().await
 }
 
-fn note(app: &TestApp, id: &str, counts: RolloutCounts) {
+fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
     app.apply(Proposal::NoteRollouts(vec![RolloutNote {
-        rollout: RolloutId(id.parse().expect("a number")),
+        rollout: RolloutId(id.parse().expect("the value should be a number")),
         seen: RolloutState::Running,
         counts,
         is_over: false,
@@ -57,21 +57,26 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (app, versions) = app().await;
     let first = put(&app, 1, "all-at-once").await;
     let second = put(&app, 2, "slow-start").await;
-    let id = second["rollout"].as_str().expect("an id");
+    let id = second["rollout"]
+        .as_str()
+        .expect("the ID should be a string");
     assert_ne!(first["rollout"], second["rollout"]);
     assert_eq!(put(&app, 2, "slow-start").await["rollout"], id);
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     let version = |number: usize| json!({"name": "edge", "version": number, "hash": versions[number - 1]["hash"]});
     assert_eq!((&body["from"], &body["to"]), (&version(1), &version(2)));
-    let words = ["state", "plan", "group", "started_by"].map(|key| body[key].clone());
-    assert_eq!(words, ["running", "slow-start", "prod", "operator"]);
+    let fields = ["state", "plan", "group", "started_by"].map(|key| body[key].clone());
+    assert_eq!(fields, ["running", "slow-start", "prod", "operator"]);
     assert_eq!(
         (&body["until"], &body["stages"]),
         (&Value::Null, &json!([]))
     );
     let ids = async |query: &str| {
         let list = app.get(&format!("/rollouts{query}")).await.ok(200);
-        let items = list["items"].as_array().expect("a list").iter();
+        let items = list["items"]
+            .as_array()
+            .expect("the field should be an array")
+            .iter();
         let ids: Vec<_> = items.map(|item| item["id"].clone()).collect();
         (ids, list["continue"].as_str().map(str::to_owned))
     };
@@ -82,7 +87,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert!(ids("?group=other").await.0.is_empty());
     let (page, next) = ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);
-    let next = next.expect("a next page");
+    let next = next.expect("there should be a next page");
     let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
     let bad = app.get("/rollouts?state=done").await;
@@ -100,7 +105,9 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
     let (app, versions) = app().await;
     put(&app, 1, "all-at-once").await;
     let group = put(&app, 2, "all-at-once").await;
-    let hash = versions[1]["hash"].as_str().expect("a hash");
+    let hash = versions[1]["hash"]
+        .as_str()
+        .expect("`hash` should be a string");
     let texts = [
         "no such exporter",
         "login at https://ada:hunter22@10.0.0.1 failed",
@@ -110,11 +117,18 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
         let uid = ampora_raft::ids::InstanceUid::from_u128(number);
         app.report_config(uid, hash, ConfigStatus::Failed, text);
     }
-    let id = group["rollout"].as_str().expect("an id");
+    let id = group["rollout"]
+        .as_str()
+        .expect("the ID should be a string");
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     assert_eq!(body["counts"]["failed"], 3);
-    let failures = body["failures"].as_array().expect("a list");
-    let agents: Vec<_> = failures.iter().map(|one| one["agents"].clone()).collect();
+    let failures = body["failures"]
+        .as_array()
+        .expect("the field should be an array");
+    let agents: Vec<_> = failures
+        .iter()
+        .map(|failure| failure["agents"].clone())
+        .collect();
     assert_eq!(agents, [2, 1]);
     assert!(!body.to_string().contains("hunter22"), "{body}");
 }
@@ -123,7 +137,9 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
 async fn a_settled_version_soaks_while_its_failures_count() {
     let (app, _) = app().await;
     let group = put(&app, 1, "all-at-once").await;
-    let id = group["rollout"].as_str().expect("an id");
+    let id = group["rollout"]
+        .as_str()
+        .expect("the ID should be a string");
     let state = async || {
         let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
         assert_eq!(body["until"], "2023-11-14T22:14:20.000Z");
@@ -135,10 +151,10 @@ async fn a_settled_version_soaks_while_its_failures_count() {
         confirmed: 2,
         ..RolloutCounts::default()
     };
-    note(&app, id, counts);
+    record_counts(&app, id, counts);
     assert_eq!(state().await, "running");
     counts.confirmed = 3;
-    note(&app, id, counts);
+    record_counts(&app, id, counts);
     assert_eq!(state().await, "soaking");
 }
 
@@ -147,15 +163,21 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     let (app, _) = app().await;
     put(&app, 1, "all-at-once").await;
     let group = put(&app, 2, "slow-start").await;
-    let id = group["rollout"].as_str().expect("an id").to_owned();
-    let paused = steer(&app, &id, "pause").await.ok(200);
+    let id = group["rollout"]
+        .as_str()
+        .expect("the ID should be a string")
+        .to_owned();
+    let paused = command(&app, &id, "pause").await.ok(200);
     assert_eq!(
         (&paused["state"], &paused["reason"]),
         (&json!("paused"), &json!("paused by operator"))
     );
-    assert_eq!(steer(&app, &id, "resume").await.ok(200)["state"], "running");
-    let back = steer(&app, &id, "rollback").await.ok(200);
-    assert_eq!(back["state"], "rolling_back");
+    assert_eq!(
+        command(&app, &id, "resume").await.ok(200)["state"],
+        "running"
+    );
+    let rolled_back = command(&app, &id, "rollback").await.ok(200);
+    assert_eq!(rolled_back["state"], "rolling_back");
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["configuration"]["version"], 1);
     assert_eq!(
@@ -163,10 +185,14 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
         json!(id),
         "the rollback is still in progress"
     );
-    steer(&app, &id, "pause").await.problem(409, "rollout_over");
+    command(&app, &id, "pause")
+        .await
+        .problem(409, "rollout_over");
     let settled = put(&app, 2, "all-at-once").await;
-    let settled = settled["rollout"].as_str().expect("an id");
-    let refused = steer(&app, settled, "pause").await;
+    let settled = settled["rollout"]
+        .as_str()
+        .expect("the ID should be a string");
+    let refused = command(&app, settled, "pause").await;
     refused.problem(409, "rollout_settled");
     let viewer = app.request(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));
     viewer.role("viewer").send().await.problem(403, "forbidden");

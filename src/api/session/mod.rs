@@ -276,7 +276,9 @@ pub(crate) async fn create_link(
     Ok((StatusCode::CREATED, Json(Link { expires_at, url })))
 }
 
-/// Stores a new session or link, on this node if the log is unavailable. `change` gets the ticket hash and time.
+/// Stores a new session or link, and falls back to this node's memory if the log is unavailable.
+///
+/// `change` receives the ticket's hash and the current time.
 async fn issue(
     api: &Api,
     author: &Author,

@@ -31,7 +31,9 @@ pub(super) struct Author {
 }
 
 impl SessionScope {
-    /// The clock by which sessions expire. Deadline time stands still without a leader, so a node uses boot time.
+    /// Reads the clock by which sessions expire.
+    ///
+    /// Deadline time stands still without a leader, so the sessions stored on this node use boot time.
     pub(super) fn now_ms(self, api: &Api) -> u64 {
         let now = api.backend.now();
         match self {
@@ -62,9 +64,9 @@ impl SessionScope {
         let token = &author.token;
         if self == SessionScope::Node {
             let (fleet, now_ms) = (api.backend.view().fleet, self.now_ms(api));
-            let mut all = api.local_sessions.lock();
-            all.retain(|hash, _| fleet.token(hash).is_some());
-            let sessions = all.entry(token.hash).or_default();
+            let mut by_token = api.local_sessions.lock();
+            by_token.retain(|hash, _| fleet.token(hash).is_some());
+            let sessions = by_token.entry(token.hash).or_default();
             if let Some(changed) = sessions.changed(change, now_ms) {
                 *sessions = Arc::new(changed);
             }

@@ -15,7 +15,7 @@ use crate::api::browser::RequestedUrl;
 use crate::api::extract::ClientAddr;
 use crate::api::problem::{Code, Problem};
 
-/// A node waits for a ticket's log entry at most this many times [`CATCH_UP_STEP`].
+/// The maximum number of [`CATCH_UP_STEP`] intervals for which a node waits for a ticket's log entry.
 const CATCH_UP_STEPS: u32 = 100;
 const CATCH_UP_STEP: Duration = Duration::from_millis(20);
 

@@ -106,7 +106,7 @@ pub(super) fn concerns(
 }
 
 impl Concern {
-    /// The fields that cause an event when they change.
+    /// Returns the fields that cause an event when they change.
     pub(super) fn content(&self) -> impl PartialEq {
         (&self.text, &self.message, self.agents, &self.groups)
     }

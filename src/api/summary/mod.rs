@@ -100,7 +100,7 @@ impl FleetSummary {
             },
             config: ConfigCondition::ALL
                 .iter()
-                .map(|one| (one.as_str(), index.count_config(*one)))
+                .map(|condition| (condition.as_str(), index.count_config(*condition)))
                 .collect(),
             rollouts: RolloutTotals {
                 running: fleet.open_rollouts().count() - paused,
@@ -121,9 +121,16 @@ impl FleetSummary {
 
     /// Returns `true` if the summaries differ in more than times and the log index.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
-        let [a, b] =
-            [self, other].map(|one| (&one.agents, &one.config, &one.rollouts, &one.cluster));
-        let [these, those] = [self, other].map(|one| one.attention.iter().map(Concern::content));
+        let [a, b] = [self, other].map(|summary| {
+            (
+                &summary.agents,
+                &summary.config,
+                &summary.rollouts,
+                &summary.cluster,
+            )
+        });
+        let [these, those] =
+            [self, other].map(|summary| summary.attention.iter().map(Concern::content));
         a != b || these.ne(those)
     }
 }

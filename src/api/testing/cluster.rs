@@ -19,11 +19,12 @@ pub(super) struct FakeCluster {
     pub(super) steps: Vec<MemberStep>,
     /// The leader after a transfer. Initially, node 1 leads.
     pub(super) leader: Option<NodeId>,
+    /// The number of leadership transfers, each of which starts a new term.
     pub(super) terms: u64,
     /// The replication progress that the leader reports.
     pub(super) progress: Option<Progress>,
     /// The address and token of the last join request.
-    pub(super) moved: Option<(String, String)>,
+    pub(super) join_request: Option<(String, String)>,
     pub(super) peer_error: Option<ClusterError>,
 }
 
@@ -56,8 +57,8 @@ impl MemoryBackend {
         let mut state = self.state.lock();
         if let MemberStep::Vote(after) = &step {
             let (voters, learners) = state.cluster.members.clone().unwrap_or_default();
-            let all = voters.into_iter().chain(learners);
-            let (voters, learners) = all.partition(|node| after.contains(node));
+            let members_before = voters.into_iter().chain(learners);
+            let (voters, learners) = members_before.partition(|node| after.contains(node));
             state.cluster.members = Some((voters, learners));
         }
         if let MemberStep::Lead(to) = &step {
@@ -93,7 +94,7 @@ impl MemoryBackend {
         if let Some(peer_error) = state.cluster.peer_error.clone() {
             return Err(peer_error);
         }
-        state.cluster.moved = Some((address, token));
+        state.cluster.join_request = Some((address, token));
         Ok(())
     }
 }
@@ -139,8 +140,8 @@ impl TestApp {
     }
 
     /// Returns the address and token of the last join request.
-    pub(crate) fn moved(&self) -> Option<(String, String)> {
-        self.memory.state.lock().cluster.moved.clone()
+    pub(crate) fn join_request(&self) -> Option<(String, String)> {
+        self.memory.state.lock().cluster.join_request.clone()
     }
 
     /// Makes subsequent peer operations fail with `error`.

@@ -29,7 +29,7 @@ impl TestApp {
         app
     }
 
-    /// Returns a node with its own index and events over a backend, which may be shared.
+    /// Returns a node that has its own agent index and event stream. Several nodes may share the backend.
     pub(crate) fn over(memory: &Arc<super::MemoryBackend>, settings: Settings) -> Self {
         let journal = Arc::default();
         memory.state.lock().journals.push(Arc::clone(&journal));
@@ -117,7 +117,7 @@ impl TestApp {
     }
 }
 
-/// The number from which the uid of an agent was made.
+/// Returns the number from which an agent's UID was created.
 pub(crate) fn number_of(agent: &Value) -> u128 {
     InstanceUid::parse_str(agent["instance_uid"].as_str().unwrap())
         .unwrap()

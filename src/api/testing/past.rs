@@ -13,12 +13,12 @@ use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 #[derive(Default)]
 pub(super) struct FakeHistory {
     items: BTreeMap<InstanceUid, Vec<Item>>,
-    fails: Option<HistoryError>,
+    injected_error: Option<HistoryError>,
 }
 
 impl FakeHistory {
     pub(super) fn query(&self, query: &Query) -> Result<HistorySlice, HistoryError> {
-        if let Some(error) = &self.fails {
+        if let Some(error) = &self.injected_error {
             return Err(error.clone());
         }
         let mut items = self.items.get(&query.agent).cloned().unwrap_or_default();
@@ -36,7 +36,7 @@ impl FakeHistory {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> Result<FleetSnapshot, HistoryError> {
-        if let Some(error) = &self.fails {
+        if let Some(error) = &self.injected_error {
             return Err(error.clone());
         }
         let remaining = self.items.iter();
@@ -44,9 +44,9 @@ impl FakeHistory {
         let agents = remaining.map(|(uid, items)| {
             let mut newest: BTreeMap<EventKind, Item> = BTreeMap::new();
             for item in items.iter().filter(|item| item.position.at_ms <= at_ms) {
-                let is_newer = newest
-                    .get(&item.kind)
-                    .is_none_or(|held| (held.fence, held.position) < (item.fence, item.position));
+                let is_newer = newest.get(&item.kind).is_none_or(|current| {
+                    (current.fence, current.position) < (item.fence, item.position)
+                });
                 if is_newer {
                     newest.insert(item.kind, item.clone());
                 }
@@ -60,8 +60,8 @@ impl FakeHistory {
                 },
             }
         });
-        let known = agents.filter(|snapshot| !snapshot.items.is_empty());
-        let mut agents: Vec<AgentSnapshot> = known.take(usize::from(limit) + 1).collect();
+        let with_events = agents.filter(|snapshot| !snapshot.items.is_empty());
+        let mut agents: Vec<AgentSnapshot> = with_events.take(usize::from(limit) + 1).collect();
         let has_more = agents.len() > limit.into();
         agents.truncate(limit.into());
         let last = agents.last().filter(|_| has_more);
@@ -81,6 +81,6 @@ impl TestApp {
 
     /// Makes subsequent history queries fail with `error`.
     pub(crate) fn fail_history(&self, error: HistoryError) {
-        self.memory.state.lock().past.fails = Some(error);
+        self.memory.state.lock().past.injected_error = Some(error);
     }
 }

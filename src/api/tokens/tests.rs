@@ -17,7 +17,10 @@ impl TestApp {
     }
 
     async fn with_token(&self, token: &Value) -> TestResponse {
-        let header = format!("Bearer {}", token.as_str().expect("a text"));
+        let header = format!(
+            "Bearer {}",
+            token.as_str().expect("the field should be a string")
+        );
         let request = self.request(Method::GET, "/api/v1/agents");
         request.header("authorization", &header).send().await
     }
@@ -37,12 +40,18 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     assert_eq!(created["created_by"], "admin");
     app.with_token(&created["token"]).await.ok(200);
     let listed = app.as_admin(Method::GET, "/tokens").send().await;
-    let text = String::from_utf8(listed.body.to_vec()).expect("text");
+    let text = String::from_utf8(listed.body.to_vec()).expect("the body should be UTF-8");
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
-    let items = listed.ok(200)["items"].as_array().cloned().expect("items");
+    let items = listed.ok(200)["items"]
+        .as_array()
+        .cloned()
+        .expect("`items` should be an array");
     let found = items.iter().find(|item| item["id"] == created["id"]);
     assert_eq!(found.expect("the token is listed")["role"], "viewer");
-    let path = format!("/tokens/{}", created["id"].as_str().expect("an id"));
+    let path = format!(
+        "/tokens/{}",
+        created["id"].as_str().expect("the ID should be a string")
+    );
     let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
     app.with_token(&created["token"])
@@ -67,11 +76,17 @@ async fn replay_omits_the_secret() {
             request.header("idempotency-key", path).send()
         };
         let (mut first, second) = (call_api().await.ok(201), call_api().await.ok(201));
-        let secret = first.as_object_mut().expect("an object").remove("token");
+        let secret = first
+            .as_object_mut()
+            .expect("the body should be an object")
+            .remove("token");
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);
         let listed = app.as_admin(Method::GET, path).send().await.ok(200);
-        let named = listed["items"].as_array().expect("items").iter();
+        let named = listed["items"]
+            .as_array()
+            .expect("`items` should be an array")
+            .iter();
         assert_eq!(named.filter(|item| item["name"] == "a").count(), 1);
     }
 }
@@ -167,7 +182,7 @@ async fn lists_are_paged_by_id() {
         ids.extend(
             page["items"]
                 .as_array()
-                .expect("items")
+                .expect("`items` should be an array")
                 .iter()
                 .map(|item| item["id"].clone()),
         );

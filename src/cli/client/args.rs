@@ -182,7 +182,7 @@ const NAME_BYTES_MAX: usize = 63;
 pub struct VersionName {
     /// The configuration.
     pub name: String,
-    /// Its version; the newest when absent.
+    /// The version number, or `None` for the newest version.
     pub version: Option<u32>,
 }
 

@@ -24,7 +24,7 @@ pub(super) struct BulkArgs {
 }
 
 impl BulkArgs {
-    /// Whether the number of agents has to be known before anything is done.
+    /// Returns whether the affected agents must be counted first, to decide whether to ask for confirmation.
     pub(super) fn needs_count(self) -> bool {
         self.max_affected.is_none() && !self.yes
     }

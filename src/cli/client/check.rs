@@ -14,7 +14,7 @@ use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::{Body, Call, Client};
 use super::output::{Output, Renderers};
-use super::text::{cell, counted, escape, found, items, number};
+use super::text::{cell, counted, escape, items, number, text_at};
 use super::{connect, output, runtime};
 use crate::api::check_files;
 use crate::cli::args::ConnectionArgs;
@@ -67,7 +67,7 @@ pub(in crate::cli) fn check_collector(
     show(&report, &files, output)?;
     let findings = items(&report, "findings").iter();
     let errors = findings
-        .filter(|found| found["severity"] == "error")
+        .filter(|finding| finding["severity"] == "error")
         .count();
     match errors + items(&report, "missing_components").len() {
         0 => Ok(()),
@@ -125,7 +125,7 @@ const DETAILS: Renderers = Renderers {
     text: |_, _| String::new(),
     names: |report| {
         let findings = items(report, "findings").iter();
-        findings.map(|found| cell(found, "/rule")).collect()
+        findings.map(|finding| cell(finding, "/rule")).collect()
     },
 };
 
@@ -138,7 +138,9 @@ fn show(report: &Value, files: &[InputFile], output: Output) -> Result<(), CliEr
 
 fn text(report: &Value, files: &[InputFile]) -> String {
     let findings = items(report, "findings").iter();
-    let mut text: String = findings.map(|found| finding_text(found, files)).collect();
+    let mut text: String = findings
+        .map(|finding| finding_text(finding, files))
+        .collect();
     for missing in items(report, "missing_components") {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
@@ -171,10 +173,11 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
     let name = finding["file"].as_str().unwrap_or_default();
     let file = files.iter().find(|file| file.name == name);
     let (line, column) = (number(finding, "/line"), number(finding, "/column"));
-    let at = usize::try_from(line)
+    let line_index = usize::try_from(line)
         .unwrap_or(usize::MAX)
         .saturating_sub(1);
-    let Some((file, source)) = file.and_then(|file| Some((file, file.text.lines().nth(at)?)))
+    let Some((file, source)) =
+        file.and_then(|file| Some((file, file.text.lines().nth(line_index)?)))
     else {
         return format!("{head}\n");
     };
@@ -205,7 +208,7 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
 fn pipeline(pipeline: &Value) -> String {
     let parts = ["receivers", "processors", "exporters"].map(|part| {
         let names = items(pipeline, part).iter();
-        let names: Vec<String> = names.filter_map(|name| found(name, "")).collect();
+        let names: Vec<String> = names.filter_map(|name| text_at(name, "")).collect();
         (part, names.join(", "))
     });
     let parts: Vec<_> = parts
@@ -234,7 +237,10 @@ mod tests {
             name: String::new(),
             text: source.to_owned(),
         }];
-        text(&check_locally(&files).expect("small"), &files)
+        text(
+            &check_locally(&files).expect("the file is within the size limit"),
+            &files,
+        )
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, found, items, table};
+use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::{tokens, watch};
 use crate::cli::CliError;
 
@@ -109,7 +109,7 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             watch::show(context, args, LEASES, fetch).await
         }
         ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize(context, dry_run).await,
-        // It needs no running node, so the caller handles it.
+        // Recovery needs no running node, so `client::run` handles it before it connects.
         ClusterCommand::Recover(_) => Ok(()),
     }
 }
@@ -152,7 +152,7 @@ const LEASES: Renderers = Renderers {
 fn leases(response: &Value, _: &RenderOptions) -> String {
     let head = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
     let rows = items(response, "items").iter().map(|lease| {
-        let remaining = found(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
+        let remaining = text_at(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
         vec![
             cell(lease, "/name"),
             cell(lease, "/node_id"),
@@ -184,8 +184,8 @@ fn level(response: &Value) -> String {
     let lowest = members
         .filter_map(|node| node.get("feature_level")?.as_u64())
         .min();
-    let is_behind = response.get("feature_level").and_then(Value::as_u64) < lowest;
-    match lowest.filter(|_| is_behind) {
+    let can_finalize = response.get("feature_level").and_then(Value::as_u64) < lowest;
+    match lowest.filter(|_| can_finalize) {
         Some(level) => {
             format!("{current}; every node supports {level}: `ampora cluster finalize-upgrade`")
         }
@@ -196,7 +196,7 @@ fn level(response: &Value) -> String {
 /// Formats the leader, or the reason why there is none. A leader without a quorum does not count.
 pub(super) fn leader(response: &Value) -> String {
     let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
-    if let Some(id) = found(response, "/leader_id").filter(|_| has_quorum) {
+    if let Some(id) = text_at(response, "/leader_id").filter(|_| has_quorum) {
         return format!("node {id}");
     }
     let voters = items(response, "nodes").iter();

@@ -17,8 +17,8 @@ use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
 use super::text::{
-    RenderOptions, age, card, cell, counted, escape_lines, found, items, number, short_hash, table,
-    version, warning,
+    RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table,
+    text_at, version, warning,
 };
 use super::watch;
 use crate::cli::args::Format;
@@ -269,7 +269,7 @@ fn hash(item: &Value, options: &RenderOptions) -> String {
 
 fn put_text(response: &Value, is_created: bool) -> String {
     let (version, hash) = (version(response, ""), cell(response, "/hash"));
-    let message = match found(response, "/same_bytes_as") {
+    let message = match text_at(response, "/same_bytes_as") {
         _ if !is_created => {
             format!("{version} is the newest version and has these bytes already, hash {hash}")
         }
@@ -280,7 +280,7 @@ fn put_text(response: &Value, is_created: bool) -> String {
         None => format!("{version} created, hash {hash}"),
     };
     let findings = items(response, "findings").iter();
-    let warnings: String = findings.map(|found| warning(found) + "\n").collect();
+    let warnings: String = findings.map(|finding| warning(finding) + "\n").collect();
     format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
 }
 
@@ -297,7 +297,7 @@ fn details_text(response: &Value, options: &RenderOptions) -> String {
             ),
         ),
     ];
-    lines.extend(found(response, "/comment").map(|comment| ("comment", comment)));
+    lines.extend(text_at(response, "/comment").map(|comment| ("comment", comment)));
     card(&lines) + &files_text(response)
 }
 
@@ -305,9 +305,9 @@ fn details_text(response: &Value, options: &RenderOptions) -> String {
 pub(super) fn files_text(response: &Value) -> String {
     let files = items(response, "files").iter().map(|file| {
         let name =
-            found(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+            text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         let media =
-            found(file, "/content_type").map_or(String::new(), |media| format!(", {media}"));
+            text_at(file, "/content_type").map_or(String::new(), |media| format!(", {media}"));
         let bytes = file_bytes(file);
         let mut body = match std::str::from_utf8(&bytes) {
             Ok(text) => escape_lines(text),

@@ -22,7 +22,7 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
 /// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
 pub(super) struct ClientSettings {
-    /// The base of its REST API.
+    /// The base URL of the node's REST API.
     pub(super) url: Url,
     /// The API token.
     pub(super) token: TokenLookup,
@@ -75,9 +75,9 @@ pub(super) fn find(
     let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
     let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
     // Without a CA file, a local https URL may need the certificate of the local node.
-    let is_trusted = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
+    let is_trust_known = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
     if let (Some(url), Some(token)) = (&explicit_url, &token)
-        && is_trusted(url)
+        && is_trust_known(url)
     {
         return Ok(ClientSettings {
             url: url.clone(),
@@ -128,7 +128,7 @@ pub(super) fn find(
     })
 }
 
-/// Fails if the command has not taken `--region` out of its options.
+/// Fails if `--region` is still set. Commands that support the option remove it before they connect.
 fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     if connection.client.region.is_some() {
         return Err(CliError::Usage(

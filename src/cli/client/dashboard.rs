@@ -47,7 +47,7 @@ pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), 
     Ok(())
 }
 
-/// Starts the default browser, if there is one. The URL comes from the node, so other schemes are not opened.
+/// Starts the default browser, if there is one. Only HTTP(S) URLs are opened, because the node supplies the URL.
 fn open(url: &str) {
     if url.starts_with("http://") || url.starts_with("https://") {
         // In a process group of its own, the browser survives Ctrl-C.

@@ -8,7 +8,7 @@ use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table};
+use super::text::{RenderOptions, age, card, cell, counted, items, number, table, text_at};
 use super::watch;
 use crate::cli::CliError;
 
@@ -74,7 +74,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// The counts of a dispatch as REST shows it.
+    /// Reads the counts from a dispatch in a REST response.
     pub(super) fn of(dispatch: &Value) -> Self {
         let count = |state: &str| number(dispatch, &format!("/counts/{state}"));
         Self {
@@ -92,14 +92,14 @@ impl Counts {
         self.succeeded + self.failed + self.expired + self.cancelled
     }
 
-    /// All deliveries.
+    /// Returns the total number of deliveries.
     pub(super) fn total(&self) -> u64 {
         self.queued + self.sent + self.ended()
     }
 
     /// Formats the non-zero counts.
     fn summary(&self) -> String {
-        let named = [
+        let counts = [
             (self.queued, "queued"),
             (self.sent, "sent"),
             (self.succeeded, "succeeded"),
@@ -107,7 +107,7 @@ impl Counts {
             (self.expired, "expired"),
             (self.cancelled, "cancelled"),
         ];
-        let non_zero = named.iter().filter(|(count, _)| *count > 0);
+        let non_zero = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = non_zero
             .map(|(count, name)| format!("{count} {name}"))
             .collect();
@@ -205,9 +205,9 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
         ),
     ];
     lines.extend(skipped(dispatch).map(|text| ("skipped", text)));
-    lines.extend(found(dispatch, "/progress/batch").map(|batch| ("batch", batch)));
+    lines.extend(text_at(dispatch, "/progress/batch").map(|batch| ("batch", batch)));
     lines.extend(stop_reason(dispatch).map(|text| ("stopped", text)));
-    lines.push(match found(dispatch, "/finished_at") {
+    lines.push(match text_at(dispatch, "/finished_at") {
         Some(_) => ("finished", age(dispatch, "/finished_at", options.now_ms)),
         None => ("expires", cell(dispatch, "/expires_at")),
     });
@@ -240,10 +240,10 @@ fn action(dispatch: &Value) -> String {
 }
 
 fn target(dispatch: &Value) -> String {
-    let mut named = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
+    let mut pointers = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
     let agents = |count| counted(count, "agent", "agents");
     match (
-        named.find_map(|at| found(dispatch, at)),
+        pointers.find_map(|pointer| text_at(dispatch, pointer)),
         number(dispatch, "/target/excepted"),
     ) {
         (None, _) => agents(number(dispatch, "/target/listed")),
@@ -267,7 +267,7 @@ pub(super) fn skipped(response: &Value) -> Option<String> {
 
 /// Describes why a bulk action was stopped; `None` if it was not.
 pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
-    let reason = found(dispatch, "/progress/stopped")?;
+    let reason = text_at(dispatch, "/progress/stopped")?;
     Some(match reason.as_str() {
         "unhealthy" => {
             let unhealthy = items(&dispatch["progress"], "unhealthy");

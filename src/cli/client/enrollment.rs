@@ -12,7 +12,7 @@ use super::bulk;
 use super::http::{Body, Call};
 use super::naming::find;
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, escape, found, items, number, table};
+use super::text::{RenderOptions, age, card, cell, escape, items, number, table, text_at};
 use super::times::seconds;
 use super::tokens::{ids, revoke, secret};
 use crate::cli::CliError;
@@ -109,11 +109,11 @@ pub(super) async fn run(
         }
         EnrollmentCommand::Revoke { which, yes } => {
             let call = Call::get(&["enrollment-tokens"]);
-            let all = context.client.pages(call, "items", None).await?;
-            let known = find("enrollment token", &which, items(&all, "items"))?;
+            let list = context.client.pages(call, "items", None).await?;
+            let listed_token = find("enrollment token", &which, items(&list, "items"))?;
             // Let the node report an unknown token.
-            let unknown = json!({"id": which});
-            let token = known.unwrap_or(&unknown);
+            let unlisted_token = json!({"id": which});
+            let token = listed_token.unwrap_or(&unlisted_token);
             if !yes {
                 let effect = "used this token and would be disconnected permanently";
                 bulk::confirm(context, number(token, "/used"), effect, "--yes")?;
@@ -138,7 +138,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             uses(item),
             labels(item),
             age(item, "/created_at", options.now_ms),
-            found(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
+            text_at(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
         ];
         if options.is_wide {
             row.push(cell(item, "/created_by"));
@@ -152,7 +152,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
 /// Formats the uses as `3 of 200`, or `3` if they are unlimited.
 fn uses(token: &Value) -> String {
     let used = cell(token, "/used");
-    match found(token, "/uses") {
+    match text_at(token, "/uses") {
         Some(uses) => format!("{used} of {uses}"),
         None => used,
     }

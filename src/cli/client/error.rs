@@ -19,7 +19,7 @@ pub enum ClientError {
         /// The cause.
         source: std::io::Error,
     },
-    /// Files are invalid. The text names each with its error.
+    /// Files are invalid. The text lists each file with its error.
     #[error("{0}")]
     InvalidFiles(String),
     /// A file cannot be written.
@@ -43,7 +43,7 @@ pub enum ClientError {
         /// The cause.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// No connection.
+    /// The connection to the node could not be established.
     #[error(
         "cannot reach {url}: {reason}\n\
          hint: is a node running there? start one with `ampora serve`, or name another with --url or AMPORA_URL"
@@ -54,7 +54,7 @@ pub enum ClientError {
         /// The cause.
         reason: String,
     },
-    /// A data directory was named, and no process uses it.
+    /// No node is running on the data directory.
     #[error(
         "no node runs on {dir}\n\
          hint: start it with `ampora serve --data-dir {dir}`, or name another node with --url or --data-dir",

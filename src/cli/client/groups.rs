@@ -12,7 +12,7 @@ use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::Renderers;
 use super::regions::scope::list_table;
-use super::text::{RenderOptions, age, card, cell, counted, found, items, number, version};
+use super::text::{RenderOptions, age, card, cell, counted, items, number, text_at, version};
 use super::watch;
 use crate::cli::CliError;
 
@@ -190,33 +190,33 @@ const UNCHANGED: Renderers = Renderers {
     names: DETAILS.names,
 };
 
-pub(super) async fn run(session: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
-        GroupsCommand::Put(args) => put(session, args).await,
+        GroupsCommand::Put(args) => put(context, args).await,
         GroupsCommand::List(args) => {
             let call = Call::get(&["groups"]);
             let fetch = async || {
                 let call = call.clone();
-                session.client.pages(call, "items", args.limit.limit).await
+                context.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, fetch).await
+            watch::show(context, args.watch, LIST, fetch).await
         }
-        GroupsCommand::Preview(args) => actions::preview(session, args).await,
+        GroupsCommand::Preview(args) => actions::preview(context, args).await,
         GroupsCommand::Lift(args) => {
-            actions::post_action(session, args, &["quarantine", "lift"]).await
+            actions::post_action(context, args, &["quarantine", "lift"]).await
         }
-        GroupsCommand::Revert(args) => actions::post_action(session, args, &["revert"]).await,
+        GroupsCommand::Revert(args) => actions::post_action(context, args, &["revert"]).await,
         GroupsCommand::Show(args) => {
-            let fetch = async || session.client.get(Call::get(&["groups", &args.name])).await;
-            watch::show(session, args.watch, DETAILS, fetch).await
+            let fetch = async || context.client.get(Call::get(&["groups", &args.name])).await;
+            watch::show(context, args.watch, DETAILS, fetch).await
         }
-        GroupsCommand::Delete(args) => actions::delete(session, args).await,
+        GroupsCommand::Delete(args) => actions::delete(context, args).await,
     }
 }
 
-async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
+async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let mut body = request_body(&args)?;
-    let before = session.client.get(Call::get(&["groups", &args.name]));
+    let before = context.client.get(Call::get(&["groups", &args.name]));
     // This fails for a new group.
     let before = before.await.ok();
     let revision = args.variables.merge_into(&mut body, before.as_ref());
@@ -224,9 +224,9 @@ async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         .with("dry_run", args.dry_run.then_some(true))
         .at_revision(revision)
         .body(Body::Json(body));
-    let mut response = session.client.call(call).await?;
+    let mut response = context.client.call(call).await?;
     if args.dry_run
-        && session.output.is_human_readable()
+        && context.output.is_human_readable()
         && let Some(before) = &before
     {
         response.body["from"] = before["settled"].clone();
@@ -237,7 +237,7 @@ async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         _ if before.is_some_and(|before| has_same_settings(&before, &response.body)) => UNCHANGED,
         _ => CHANGED,
     };
-    session.show(&response.body, renderers)
+    context.show(&response.body, renderers)
 }
 
 /// Returns whether the group's settings are unchanged.
@@ -468,7 +468,7 @@ fn put_text(group: &Value, verb: &str) -> String {
         cell(group, "/selector"),
         assigned(group),
         progress(group),
-        found(group, "/rollout").map_or_else(String::new, |id| format!(
+        text_at(group, "/rollout").map_or_else(String::new, |id| format!(
             "follow it with: ampora rollouts show {id} --watch\n"
         )),
         hint(group),
@@ -476,7 +476,7 @@ fn put_text(group: &Value, verb: &str) -> String {
     )
 }
 
-/// The line that explains a group without agents.
+/// Formats the hint that explains why a group has no agents.
 fn hint(response: &Value) -> String {
     empty::reason(response).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
 }

@@ -23,7 +23,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Total time limit of a download. A stalled download fails after [`CALL_TIMEOUT`].
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum response size. A page of 1000 agents takes 8 MiB, and a 10 MiB report may triple as
-/// JSON.
+/// A JSON document.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum number of retries of one call.
 const RETRIES_MAX: u32 = 2;
@@ -33,7 +33,7 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The body of a request.
 #[derive(Debug, Clone)]
 pub(super) enum Body {
-    /// None.
+    /// No body.
     Empty,
     /// JSON.
     Json(Value),
@@ -91,7 +91,7 @@ impl<'a> Call<'a> {
 #[derive(Debug)]
 pub(super) struct RestResponse {
     pub(super) status: StatusCode,
-    /// Null when there was no content.
+    /// The parsed body, or null if the response has none.
     pub(super) body: Value,
 }
 
@@ -106,7 +106,7 @@ struct Attempt {
 pub(super) struct Client {
     http: reqwest::Client,
     connection: ClientSettings,
-    /// The value of `region` in every call.
+    /// The region to which all calls are directed, if any.
     pub(super) region: Option<String>,
 }
 
@@ -421,8 +421,8 @@ fn certificate_error(error: &reqwest::Error) -> Option<String> {
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(error) = cause {
         if let Some(tls @ rustls::Error::InvalidCertificate(why)) = error.downcast_ref() {
-            return Some(if let rustls::CertificateError::Other(ours) = why {
-                ours.0.to_string()
+            return Some(if let rustls::CertificateError::Other(custom) = why {
+                custom.0.to_string()
             } else {
                 tls.to_string()
             });

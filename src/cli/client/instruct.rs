@@ -25,11 +25,11 @@ use crate::live::query::reserved_key;
 
 /// The REST API's default for `expires_in_seconds`.
 const EXPIRES_DEFAULT_S: u64 = 3600;
-/// The longest expiry.
+/// Maximum value of `--expires-in`, in seconds.
 const EXPIRES_MAX_S: u64 = 604_800;
 /// Extra time to wait for a delivery sent just before it expires: 120 s for a restart, plus a
 /// margin.
-const OUTCOME_S: u64 = 150;
+const OUTCOME_WAIT_S: u64 = 150;
 /// The polling interval starts short, because a dispatch may finish immediately.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
@@ -82,7 +82,8 @@ struct TargetArgs {
     filter: Option<String>,
 }
 
-/// Refuses a selector that would choose other agents when it is sent as a filter. The node reports syntax errors.
+/// Rejects a selector with a key that filters reserve, because the selector is sent as a filter and would match
+/// different agents. Syntax errors are left to the node.
 fn label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
         Some(key) => Err(format!(
@@ -104,7 +105,7 @@ fn expiry(text: &str) -> Result<u64, String> {
 /// An instruction to agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RequestedAction {
-    /// Restart.
+    /// Restart the agents.
     Restart { pace: Option<String> },
     /// Offer the desired configuration again.
     PushConfig,
@@ -191,7 +192,7 @@ pub(super) async fn run(
         return context.show(&created, dispatch::DETAILS);
     }
     let id = cell(&created, "/id");
-    let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_S;
+    let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_WAIT_S;
     let done = tokio::select! {
         done = follow(context, &id, created, Duration::from_secs(seconds)) => done?,
         _ = interrupt.recv() => {
@@ -298,12 +299,12 @@ fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
             "dispatch {id} reached no agent: {skipped}"
         )));
     }
-    let missed = counts.total() - counts.succeeded;
-    if missed == 0 {
+    let unsuccessful = counts.total() - counts.succeeded;
+    if unsuccessful == 0 {
         return Ok(());
     }
     Err(ClientError::Undelivered(format!(
-        "dispatch {id}: {missed} of {} did not succeed",
+        "dispatch {id}: {unsuccessful} of {} did not succeed",
         counted(counts.total(), "delivery", "deliveries")
     )))
 }

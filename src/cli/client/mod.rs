@@ -65,7 +65,7 @@ impl CommandContext {
         self.output.show(response, view, SystemClock.wall_ms())
     }
 
-    /// Prints a list, with a note if it is truncated. Fails if the only region that was asked is missing.
+    /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
     fn show_list(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
         let missing = regions::scope::missing(response);
         if !missing.is_empty() && self.client.region.as_deref() != Some("*") {

@@ -46,31 +46,31 @@ impl AgentName {
         let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
         let limit = u32::try_from(LISTED_MAX + 1).ok();
         let matching = context.client.pages(by_name, "items", limit).await?;
-        let mut found: Vec<Value> = items(&matching, "items").to_vec();
-        if found.is_empty() && is_uid_prefix(text) {
-            let start = text.to_ascii_lowercase();
-            let by_text = Call::get(&["agents"]).with("q", Some(&start));
+        let mut agents: Vec<Value> = items(&matching, "items").to_vec();
+        if agents.is_empty() && is_uid_prefix(text) {
+            let prefix = text.to_ascii_lowercase();
+            let by_text = Call::get(&["agents"]).with("q", Some(&prefix));
             let listed = context
                 .client
                 .pages(by_text, "items", Some(SCANNED_MAX))
                 .await?;
             let listed = items(&listed, "items").iter();
-            found = listed
-                .filter(|agent| cell(agent, "/instance_uid").starts_with(&start))
+            agents = listed
+                .filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix))
                 .cloned()
                 .collect();
         }
         let missing = missing(&matching);
-        if found.is_empty() && !missing.is_empty() {
+        if agents.is_empty() && !missing.is_empty() {
             return Err(ClientError::UnresolvedName(missing.trim_end().to_owned()));
         }
-        single_uid(text, &found)
+        single_uid(text, &agents)
     }
 }
 
 /// Returns the UID of the only match, or an error if there are none or several.
-fn single_uid(text: &str, found: &[Value]) -> Result<String, ClientError> {
-    match found {
+fn single_uid(text: &str, agents: &[Value]) -> Result<String, ClientError> {
+    match agents {
         [agent] => Ok(cell(agent, "/instance_uid")),
         [] => Err(ClientError::UnresolvedName(format!(
             "no agent is named `{text}`, and no uid begins with it\n\
@@ -95,7 +95,7 @@ fn single_uid(text: &str, found: &[Value]) -> Result<String, ClientError> {
     }
 }
 
-/// A selector for agents that report this name.
+/// Builds a selector for the agents that report this name.
 fn name_selector(name: &str) -> String {
     let quoted = name.replace('\\', "\\\\").replace('"', "\\\"");
     format!("name=\"{quoted}\"")

@@ -15,7 +15,7 @@ use super::groups::FileArgs;
 use super::http::Call;
 use super::output::Renderers;
 use super::regions::scope::list_table;
-use super::text::{RenderOptions, age, card, cell, found, items, number, table, version};
+use super::text::{RenderOptions, age, card, cell, items, number, table, text_at, version};
 use super::watch;
 use crate::cli::CliError;
 
@@ -124,19 +124,19 @@ pub(crate) enum State {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |answer| {
-        let items = items(answer, "items").iter();
+    names: |response| {
+        let items = items(response, "items").iter();
         items.map(|item| cell(item, "/id")).collect()
     },
 };
 
 const DETAILS: Renderers = Renderers {
     text: details_text,
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 pub(super) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     command: RolloutsCommand,
 ) -> Result<(), CliError> {
     match command {
@@ -147,32 +147,32 @@ pub(super) async fn run(
                 .with("state", state.as_ref().map(|state| state.get_name()));
             let fetch = async || {
                 let call = call.clone();
-                session.client.pages(call, "items", args.limit.limit).await
+                context.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, fetch).await
+            watch::show(context, args.watch, LIST, fetch).await
         }
-        RolloutsCommand::Start(args) => start::run(session, args).await,
+        RolloutsCommand::Start(args) => start::run(context, args).await,
         RolloutsCommand::Show(args) => {
-            show(session, &args.rollout.id.to_string(), args.watch).await
+            show(context, &args.rollout.id.to_string(), args.watch).await
         }
-        RolloutsCommand::Advance(args) => steer(session, args.id, "advance").await,
-        RolloutsCommand::Cancel(args) => steer(session, args.id, "cancel").await,
-        RolloutsCommand::Pause(args) => steer(session, args.id, "pause").await,
-        RolloutsCommand::Resume(args) => steer(session, args.id, "resume").await,
-        RolloutsCommand::Rollback(args) => steer(session, args.id, "rollback").await,
+        RolloutsCommand::Advance(args) => control(context, args.id, "advance").await,
+        RolloutsCommand::Cancel(args) => control(context, args.id, "cancel").await,
+        RolloutsCommand::Pause(args) => control(context, args.id, "pause").await,
+        RolloutsCommand::Resume(args) => control(context, args.id, "resume").await,
+        RolloutsCommand::Rollback(args) => control(context, args.id, "rollback").await,
     }
 }
 
-async fn show(session: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
-    let fetch = async || session.client.get(Call::get(&["rollouts", id])).await;
-    watch::show(session, watch, DETAILS, fetch).await
+async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
+    let fetch = async || context.client.get(Call::get(&["rollouts", id])).await;
+    watch::show(context, watch, DETAILS, fetch).await
 }
 
-async fn steer(session: &CommandContext, id: u64, to: &str) -> Result<(), CliError> {
+async fn control(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {
     let id = id.to_string();
-    let call = Call::new(Method::POST, &["rollouts", &id, to]);
-    let answer = session.client.call(call).await?.body;
-    session.show(&answer, DETAILS)
+    let call = Call::new(Method::POST, &["rollouts", &id, action]);
+    let response = context.client.call(call).await?.body;
+    context.show(&response, DETAILS)
 }
 
 /// Formats the state.
@@ -193,7 +193,7 @@ fn failed(rollout: &Value) -> u64 {
     number(rollout, "/counts/failed") + number(rollout, "/counts/unhealthy")
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "ID",
         "GROUP",
@@ -206,7 +206,7 @@ fn list_text(answer: &Value, options: &RenderOptions) -> String {
     if options.is_wide {
         head.extend(["BY", "FROM", "PLAN", "ENDED"]);
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         let mut row = vec![
             cell(item, "/id"),
             cell(item, "/group"),
@@ -227,7 +227,7 @@ fn list_text(answer: &Value, options: &RenderOptions) -> String {
         row
     });
     let empty = "no rollouts: `ampora groups put GROUP --config NAME` starts one";
-    list_table(answer, &head, rows.collect(), empty)
+    list_table(response, &head, rows.collect(), empty)
 }
 
 fn details_text(rollout: &Value, options: &RenderOptions) -> String {
@@ -239,25 +239,25 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
         ("plan", cell(rollout, "/plan")),
         ("state", state(rollout)),
     ];
-    lines.extend(found(rollout, "/region").map(|region| ("cluster", region)));
-    lines.extend(found(rollout, "/reason").map(|reason| ("reason", reason)));
-    lines.extend(found(rollout, "/until").map(|until| ("until", until)));
+    lines.extend(text_at(rollout, "/region").map(|region| ("cluster", region)));
+    lines.extend(text_at(rollout, "/reason").map(|reason| ("reason", reason)));
+    lines.extend(text_at(rollout, "/until").map(|until| ("until", until)));
     lines.extend(stages::plan_lines(rollout));
     let author = cell(rollout, "/started_by");
     let started = age(rollout, "/started_at", options.now_ms);
     lines.push(("started", format!("{started} by {author}")));
-    if found(rollout, "/ended_at").is_some() {
+    if text_at(rollout, "/ended_at").is_some() {
         lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
     }
     lines.push(("confirmed", format!("{} agents", confirmed(rollout))));
-    let others = [
+    let problems = [
         ("failed", "/counts/failed"),
         ("unhealthy", "/counts/unhealthy"),
         ("silent", "/counts/silent"),
     ];
-    let others = others.map(|(word, pointer)| (word, number(rollout, pointer)));
-    let others = others.into_iter().filter(|(_, count)| *count > 0);
-    lines.extend(others.map(|(word, count)| (word, count.to_string())));
+    let problems = problems.map(|(label, pointer)| (label, number(rollout, pointer)));
+    let problems = problems.into_iter().filter(|(_, count)| *count > 0);
+    lines.extend(problems.map(|(label, count)| (label, count.to_string())));
     let text = card(&lines) + &stages::progress(rollout);
     let failures = items(rollout, "failures");
     if failures.is_empty() {

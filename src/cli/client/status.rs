@@ -9,7 +9,7 @@ use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
 use super::regions::scope::SUMMARY;
-use super::text::{RenderOptions, card, cell, counted, found, items, number};
+use super::text::{RenderOptions, card, cell, counted, items, number, text_at};
 use super::watch;
 use crate::cli::CliError;
 
@@ -103,22 +103,22 @@ fn text(response: &Value, _: &RenderOptions) -> String {
 
 /// Formats the number of agents in total and by state.
 fn agents(cluster: &Value) -> String {
-    let all = counted(number(cluster, "/agents"), "agent", "agents");
+    let total = counted(number(cluster, "/agents"), "agent", "agents");
     let states = ["healthy", "unhealthy", "unknown", "stale", "disconnected"];
     let states = states.into_iter().filter_map(|state| {
         let count = number(cluster, &format!("/agents_by_state/{state}"));
-        let word = if state == "unknown" {
+        let label = if state == "unknown" {
             "without health"
         } else {
             state
         };
-        (count > 0).then(|| format!("{count} {word}"))
+        (count > 0).then(|| format!("{count} {label}"))
     });
     let states: Vec<String> = states.collect();
     if states.is_empty() {
-        all
+        total
     } else {
-        format!("{all}: {}", states.join(", "))
+        format!("{total}: {}", states.join(", "))
     }
 }
 
@@ -139,7 +139,7 @@ fn attention(cluster: &Value) -> Vec<String> {
     {
         lines.push("no agent is connected".to_owned());
     }
-    for (field, one, many) in [
+    for (field, singular, plural) in [
         ("unhealthy", "agent is unhealthy", "agents are unhealthy"),
         ("stale", "agent is silent", "agents are silent"),
         (
@@ -149,7 +149,7 @@ fn attention(cluster: &Value) -> Vec<String> {
         ),
     ] {
         if let count @ 1.. = count(field) {
-            lines.push(counted(count, one, many));
+            lines.push(counted(count, singular, plural));
         }
     }
     lines
@@ -166,7 +166,7 @@ fn health(response: &Value) -> String {
         let status = cell(part, "/status");
         if status != "ok" || part["reason"].as_str().is_some_and(|text| !text.is_empty()) {
             let reason =
-                found(part, "/reason").map_or(String::new(), |reason| format!(": {reason}"));
+                text_at(part, "/reason").map_or(String::new(), |reason| format!(": {reason}"));
             text.push_str(&format!("\n{name} {status}{reason}"));
         }
     }

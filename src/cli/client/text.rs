@@ -8,7 +8,7 @@ use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// The placeholder for a missing value.
-const NOTHING: &str = "-";
+const MISSING: &str = "-";
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
@@ -72,8 +72,8 @@ fn is_terminal_control(c: char) -> bool {
         || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
 }
 
-/// The text of a scalar at a JSON pointer; `None` when there is nothing to show.
-pub(super) fn found(value: &Value, pointer: &str) -> Option<String> {
+/// Returns the escaped text of the scalar at a JSON pointer, or `None` if it is missing, empty or not a scalar.
+pub(super) fn text_at(value: &Value, pointer: &str) -> Option<String> {
     match value.pointer(pointer)? {
         Value::String(text) if text.is_empty() => None,
         Value::String(text) => Some(escape(text).into_owned()),
@@ -87,7 +87,7 @@ pub(super) fn found(value: &Value, pointer: &str) -> Option<String> {
 pub(super) fn warning(warning: &Value) -> String {
     let location = [("/file", ""), ("/line", "line "), ("/column", "column ")];
     let location = location.iter().filter_map(|(pointer, name)| {
-        found(warning, pointer).map(|value| format!("{name}{value}"))
+        text_at(warning, pointer).map(|value| format!("{name}{value}"))
     });
     let location = location.collect::<Vec<_>>().join(", ");
     let message = cell(warning, "/message");
@@ -97,12 +97,12 @@ pub(super) fn warning(warning: &Value) -> String {
     format!("warning: {location}: {message}")
 }
 
-/// The text at a JSON pointer, or a dash.
+/// Returns the text at a JSON pointer, or a dash.
 pub(super) fn cell(value: &Value, pointer: &str) -> String {
-    found(value, pointer).unwrap_or_else(|| NOTHING.to_owned())
+    text_at(value, pointer).unwrap_or_else(|| MISSING.to_owned())
 }
 
-/// A number at a JSON pointer, or 0.
+/// Returns the number at a JSON pointer, or 0.
 pub(super) fn number(value: &Value, pointer: &str) -> u64 {
     value
         .pointer(pointer)
@@ -110,7 +110,7 @@ pub(super) fn number(value: &Value, pointer: &str) -> u64 {
         .unwrap_or_default()
 }
 
-/// The items of a list.
+/// Returns the items of the array in `field`, or an empty slice.
 pub(super) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
     value
         .get(field)
@@ -118,26 +118,26 @@ pub(super) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
         .map_or(&[], Vec::as_slice)
 }
 
-/// The first characters of a hash, or a dash.
+/// Returns the abbreviated hash at a JSON pointer, or a dash.
 pub(super) fn short_hash(value: &Value, pointer: &str) -> String {
     cell(value, pointer).chars().take(HASH_CHARS).collect()
 }
 
-/// `NAME@V` of an object with `name` and `version`, or a dash.
+/// Formats the object at a JSON pointer as `NAME@V`, or returns a dash if it lacks `name` or `version`.
 pub(super) fn version(value: &Value, pointer: &str) -> String {
     value
         .pointer(pointer)
         .and_then(|version| {
-            let number = found(version, "/version")?;
-            Some(format!("{}@{number}", found(version, "/name")?))
+            let number = text_at(version, "/version")?;
+            Some(format!("{}@{number}", text_at(version, "/name")?))
         })
-        .unwrap_or_else(|| NOTHING.to_owned())
+        .unwrap_or_else(|| MISSING.to_owned())
 }
 
 /// Formats the age of a timestamp, or a dash. A future time is shown as "now".
 pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
-        return NOTHING.to_owned();
+        return MISSING.to_owned();
     };
     let Some(ago_ms) = wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
         return escape(text).into_owned();
@@ -166,9 +166,9 @@ pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     format!("{}…", prefix.trim_end())
 }
 
-/// `1 agent`, `2 agents`.
-pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
+/// Formats a count with its noun, such as `1 agent` or `2 agents`.
+pub(super) fn counted(count: u64, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
 /// Formats a table, or `empty` if there are no rows. Lines are not wrapped, so that UIDs can be
@@ -200,8 +200,8 @@ pub(super) fn card(lines: &[(&str, String)]) -> String {
     let width = widest.unwrap_or_default() + 2;
     let mut text = String::new();
     for (name, value) in lines {
-        let below = format!("\n{:width$}", "");
-        let line = format!("{name:width$}{}", value.replace('\n', &below));
+        let line_break = format!("\n{:width$}", "");
+        let line = format!("{name:width$}{}", value.replace('\n', &line_break));
         text.push_str(line.trim_end());
         text.push('\n');
     }

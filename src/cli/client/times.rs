@@ -16,10 +16,10 @@ const UNITS: [(char, u64); 5] = [
 
 /// Parses a duration: a number of seconds, or numbers with units such as `90s` and `1h30m`.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let refused = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
+    let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
     duration(text)
         .filter(|seconds| *seconds > 0)
-        .ok_or_else(refused)
+        .ok_or_else(invalid)
 }
 
 /// Like [`seconds`], but accepts 0.
@@ -51,7 +51,7 @@ pub(super) fn time(text: &str) -> Result<String, String> {
 
 /// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
 fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
-    let refused = || {
+    let invalid = || {
         "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
          3339 (2026-12-17T10:00:00+01:00)"
             .to_owned()
@@ -69,11 +69,11 @@ fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
         10 => format!("{text}T00:00:00Z"),
         16 => format!("{text}:00Z"),
         19 => format!("{text}Z"),
-        _ => return Err(refused()),
+        _ => return Err(invalid()),
     };
     parse_rfc3339(&timestamp)
         .map(|_| timestamp)
-        .ok_or_else(refused)
+        .ok_or_else(invalid)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::args::LimitArgs;
 use super::http::{Body, Call};
 use super::naming::find;
 use super::output::{Renderers, note};
-use super::text::{RenderOptions, age, card, cell, found, items, table};
+use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::times::seconds;
 use crate::cli::{CliError, args::Format};
 
@@ -77,7 +77,7 @@ const CREATED: Renderers = Renderers {
 
 const REVOKED: Renderers = Renderers {
     text: |response, _| {
-        let name = found(response, "/name").map(|name| format!(" ({name})"));
+        let name = text_at(response, "/name").map(|name| format!(" ({name})"));
         format!(
             "{}{} revoked\n",
             cell(response, "/id"),
@@ -89,14 +89,14 @@ const REVOKED: Renderers = Renderers {
 
 /// Returns the lines for the expiry and the secret of a new token.
 pub(super) fn secret(response: &Value) -> [(&'static str, String); 2] {
-    let expires = found(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
-    let text = found(response, "/token").unwrap_or_else(|| {
+    let expires = text_at(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
+    let text = text_at(response, "/token").unwrap_or_else(|| {
         "only shown in the first response; revoke this one and create another".to_owned()
     });
     [("expires", expires), ("token", text)]
 }
 
-/// The ids of a list.
+/// Returns the ids of the items in a list response.
 pub(super) fn ids(response: &Value) -> Vec<String> {
     let items = items(response, "items").iter();
     items.map(|item| cell(item, "/id")).collect()
@@ -124,14 +124,14 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
             context.show(&response, CREATED)
         }
         TokensCommand::Revoke { which } => {
-            let all = context.client.pages(Call::get(&["tokens"]), "items", None);
-            let all = all.await?;
-            let known = find("token", &which, items(&all, "items"))?;
+            let list = context.client.pages(Call::get(&["tokens"]), "items", None);
+            let list = list.await?;
+            let listed_token = find("token", &which, items(&list, "items"))?;
             // Let the node report an unknown token.
-            let unknown = json!({"id": which});
-            let token = known.unwrap_or(&unknown);
+            let unlisted_token = json!({"id": which});
+            let token = listed_token.unwrap_or(&unlisted_token);
             revoke(context, &["tokens"], token).await?;
-            if let Some(text) = remaining_tokens_warning(&all, &cell(token, "/id")) {
+            if let Some(text) = remaining_tokens_warning(&list, &cell(token, "/id")) {
                 note(&text);
             }
             Ok(())
@@ -141,12 +141,12 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
 
 /// Builds a warning about the tokens that a revoked admin token created. They stay valid, because
 /// programs may depend on them.
-fn remaining_tokens_warning(known: &Value, id: &str) -> Option<String> {
-    let all = items(known, "items");
-    let revoked = all.iter().find(|item| cell(item, "/id") == id)?;
-    let creator = found(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
-    let created = all.iter().filter(|item| {
-        cell(item, "/id") != id && found(item, "/created_by").as_ref() == Some(&creator)
+fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
+    let tokens = items(list, "items");
+    let revoked = tokens.iter().find(|item| cell(item, "/id") == id)?;
+    let creator = text_at(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
+    let created = tokens.iter().filter(|item| {
+        cell(item, "/id") != id && text_at(item, "/created_by").as_ref() == Some(&creator)
     });
     let created: Vec<String> = created
         .map(|item| format!("{} ({})", cell(item, "/id"), cell(item, "/name")))
@@ -188,7 +188,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             cell(item, "/name"),
             cell(item, "/role"),
             age(item, "/created_at", options.now_ms),
-            found(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
+            text_at(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
         ];
         if options.is_wide {
             row.push(cell(item, "/created_by"));
@@ -205,16 +205,16 @@ mod tests {
     #[test]
     fn warning_lists_tokens_created_by_a_revoked_admin() {
         let token = |id: &str, name: &str, role: &str, by: &str| json!({"id": id, "name": name, "role": role, "created_by": by});
-        let known = json!({"items": [
+        let list = json!({"items": [
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
         ]});
-        let text = remaining_tokens_warning(&known, "1").expect("one is left");
+        let text = remaining_tokens_warning(&list, "1").expect("ann created a token");
         assert!(
             text.starts_with("tokens that ann created still work: 2 (ci). "),
             "{text}"
         );
-        assert_eq!(remaining_tokens_warning(&known, "2"), None);
-        assert_eq!(remaining_tokens_warning(&known, "3"), None);
+        assert_eq!(remaining_tokens_warning(&list, "2"), None);
+        assert_eq!(remaining_tokens_warning(&list, "3"), None);
     }
 
     #[test]
@@ -229,7 +229,10 @@ mod tests {
             text,
             "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n"
         );
-        created.as_object_mut().expect("an object").remove("token");
+        created
+            .as_object_mut()
+            .expect("the token is an object")
+            .remove("token");
         assert!((CREATED.text)(&created, &options).contains("revoke this one"));
     }
 }

@@ -18,16 +18,16 @@ use super::output::{Renderers, note};
 use crate::cli::{CliError, print};
 use crate::clock::SystemClock;
 
-/// The pause before the stream is opened again. It is the polling interval while there is no stream.
-const RETRY: Duration = Duration::from_secs(2);
+/// The delay before the event stream is reopened. It is also the polling interval while the stream is unavailable.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The shortest pause between two requests.
 const PAUSE_MIN_MS: u64 = 250;
 /// The pause after a request, as a multiple of the request's duration. Limits the cost of watching a large fleet.
 const PAUSE_FACTOR: u64 = 4;
 /// The event kinds that do not concern a single agent.
 const FLEET_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
-/// Clears a terminal.
-const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
+/// The escape sequence that clears a terminal.
+const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 
 /// Prints the result of `fetch`; with `--watch`, repeats until Ctrl-C. After the first success,
 /// transient errors are reported but do not end the command.
@@ -41,7 +41,7 @@ pub(super) async fn show(
     show_on(context, watch, events, view, fetch).await
 }
 
-/// The request for the events that can change how an agent is shown.
+/// Builds the request for the events that can change how an agent is shown.
 pub(super) fn agent_events() -> Call<'static> {
     Call::get(&["events"]).with("kinds", Some("agent.*,group.*,rollout.*"))
 }
@@ -66,21 +66,22 @@ pub(super) async fn show_on(
     }
 }
 
-/// Signals whenever the stream opens, sends something or ends. Its keep-alive comments refresh the ages on the screen.
+/// Notifies `changed` whenever the event stream sends data or ends. This includes keep-alive comments, which therefore
+/// refresh the ages on the screen.
 async fn follow(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
     loop {
         let stream = context.client.download(events.clone(), |_| {
             changed.notify_one();
             Ok(())
         });
-        // If the error concerns more than the stream, the next request reports it.
+        // Ignore the error. If it also affects other requests, the next fetch reports it.
         drop(stream.await);
         changed.notify_one();
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
-/// Fields that change while nothing happens.
+/// Fields that change even when the fleet is idle.
 const VOLATILE: [&str; 9] = [
     "applied_index",
     "expires_in_ms",
@@ -124,7 +125,7 @@ async fn watch_loop(
         let text = render(&response, SystemClock.wall_ms())?;
         if context.output.is_terminal {
             if previous.as_ref() != Some(&text) {
-                print(&format!("{CLEAR}{text}"))?;
+                print(&format!("{CLEAR_SCREEN}{text}"))?;
                 previous = Some(text);
             }
         } else {

@@ -30,7 +30,7 @@ pub struct PeerEndpoint {
 /// The addresses and keys of all peers. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook {
-    known: Arc<ArcSwap<BTreeMap<NodeId, PeerEndpoint>>>,
+    endpoints: Arc<ArcSwap<BTreeMap<NodeId, PeerEndpoint>>>,
 }
 
 /// An error in loading or saving the address book.
@@ -63,17 +63,17 @@ impl AddressBook {
 
     /// Returns all entries.
     pub fn all(&self) -> Arc<BTreeMap<NodeId, PeerEndpoint>> {
-        self.known.load_full()
+        self.endpoints.load_full()
     }
 
     /// Returns the entry of one node.
     pub fn of(&self, node: NodeId) -> Option<PeerEndpoint> {
-        self.known.load().get(&node).cloned()
+        self.endpoints.load().get(&node).cloned()
     }
 
     /// Replaces all entries. The next call to a node whose entry changed reconnects.
-    pub fn set(&self, known: BTreeMap<NodeId, PeerEndpoint>) {
-        self.known.store(Arc::new(known));
+    pub fn set(&self, endpoints: BTreeMap<NodeId, PeerEndpoint>) {
+        self.endpoints.store(Arc::new(endpoints));
     }
 
     /// Loads the address book, which is empty if the file does not exist. Blocks.
@@ -89,19 +89,19 @@ impl AddressBook {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::new()),
             Err(error) => return Err(error.into()),
         };
-        let lines: Vec<StoredPeer> =
+        let stored_peers: Vec<StoredPeer> =
             serde_json::from_slice(&bytes).map_err(AddressBookError::Damaged)?;
-        let mut known = BTreeMap::new();
-        for line in lines {
+        let mut endpoints = BTreeMap::new();
+        for peer in stored_peers {
             let mut key = KeyHash::default();
-            if hex::decode_to_slice(&line.key, &mut key).is_err() {
-                return Err(AddressBookError::InvalidKey(line.key));
+            if hex::decode_to_slice(&peer.key, &mut key).is_err() {
+                return Err(AddressBookError::InvalidKey(peer.key));
             }
-            let address = line.address;
-            known.insert(NodeId(line.node_id), PeerEndpoint { address, key });
+            let address = peer.address;
+            endpoints.insert(NodeId(peer.node_id), PeerEndpoint { address, key });
         }
         let book = Self::new();
-        book.set(known);
+        book.set(endpoints);
         Ok(book)
     }
 
@@ -110,16 +110,16 @@ impl AddressBook {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> Result<(), AddressBookError> {
-        let known = self.all();
-        let lines: Vec<StoredPeer> = known
+        let endpoints = self.all();
+        let stored_peers: Vec<StoredPeer> = endpoints
             .iter()
-            .map(|(node, known)| StoredPeer {
+            .map(|(node, endpoint)| StoredPeer {
                 node_id: node.0,
-                address: known.address.clone(),
-                key: hex::encode(known.key),
+                address: endpoint.address.clone(),
+                key: hex::encode(endpoint.key),
             })
             .collect();
-        let bytes = serde_json::to_vec_pretty(&lines).map_err(io::Error::from)?;
+        let bytes = serde_json::to_vec_pretty(&stored_peers).map_err(io::Error::from)?;
         Ok(replace(&data_dir.join(BOOK_FILE), &bytes)?)
     }
 }
@@ -140,16 +140,16 @@ mod tests {
                 .is_empty()
         );
         let book = AddressBook::new();
-        let known = |port: u16, key| PeerEndpoint {
+        let endpoint = |port: u16, key| PeerEndpoint {
             address: format!("node.example:{port}").into(),
             key: [key; 32],
         };
-        book.set([(NodeId(1), known(1, 7)), (NodeId(9), known(2, 8))].into());
-        book.save(dir.path()).expect("kept");
-        book.set([(NodeId(9), known(3, 8))].into());
-        book.save(dir.path()).expect("kept again");
-        let again = AddressBook::load(dir.path()).expect("ours");
-        assert_eq!(*again.all(), *book.all());
+        book.set([(NodeId(1), endpoint(1, 7)), (NodeId(9), endpoint(2, 8))].into());
+        book.save(dir.path()).expect("the book is saved");
+        book.set([(NodeId(9), endpoint(3, 8))].into());
+        book.save(dir.path()).expect("the book is replaced");
+        let loaded = AddressBook::load(dir.path()).expect("the saved book loads");
+        assert_eq!(*loaded.all(), *book.all());
         let file = std::fs::metadata(dir.path().join(BOOK_FILE)).expect("a file");
         assert_eq!(file.permissions().mode() & 0o777, 0o600);
     }
@@ -157,9 +157,9 @@ mod tests {
     #[test]
     fn a_damaged_book_is_an_error() {
         let dir = tempfile::tempdir().expect("a directory");
-        let half = "[{\"node_id\": 1,";
-        let short = "[{\"node_id\": 1, \"address\": \"a:1\", \"key\": \"00\"}]";
-        for text in [half, short] {
+        let truncated = "[{\"node_id\": 1,";
+        let short_key = "[{\"node_id\": 1, \"address\": \"a:1\", \"key\": \"00\"}]";
+        for text in [truncated, short_key] {
             std::fs::write(dir.path().join(BOOK_FILE), text).expect("written");
             let refused = AddressBook::load(dir.path()).expect_err("damaged");
             assert!(refused.to_string().contains(BOOK_FILE), "{refused}");

@@ -251,7 +251,7 @@ impl PeerCall {
     /// Returns whether the call is within the size limits.
     pub(super) fn is_bounded(&self) -> bool {
         match self {
-            Self::Exchange(exchange) => bounded(&exchange.headers),
+            Self::Exchange(exchange) => are_headers_bounded(&exchange.headers),
             Self::LastSeen(uids) => uids.len() <= UIDS_MAX,
             Self::History(query) => {
                 usize::from(query.limit) <= PAGE_MAX && query.kinds.len() <= EventKind::ALL.len()
@@ -284,7 +284,7 @@ fn is_short(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX
 }
 
-fn bounded(headers: &[(Arc<str>, Bytes)]) -> bool {
+fn are_headers_bounded(headers: &[(Arc<str>, Bytes)]) -> bool {
     let bytes = headers.iter().map(|(name, value)| name.len() + value.len());
     headers.len() <= HEADERS_MAX && bytes.sum::<usize>() <= HEADER_BYTES_MAX
 }

@@ -232,27 +232,26 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Returns the link to a node. Creating one also drops the links to nodes that are no longer
-    /// known.
+    /// Returns the link to a node. Creating a link also drops the links to nodes that have left the address book.
     fn link(&self, node: NodeId, lane: Lane) -> io::Result<PeerLink> {
-        let known = self.shared.context.book.all();
+        let endpoints = self.shared.context.book.all();
         let mut links = self.shared.links.lock();
         if let Some(link) = links.get(&(node, lane)).filter(|link| !link.is_closed()) {
             return Ok(link.clone());
         }
-        links.retain(|(node, _), _| known.contains_key(node));
+        links.retain(|(node, _), _| endpoints.contains_key(node));
         self.shared
             .context
             .outages
-            .retain(|node| known.contains_key(node));
-        if !known.contains_key(&node) {
+            .retain(|node| endpoints.contains_key(node));
+        if !endpoints.contains_key(&node) {
             return Err(unknown_peer());
         }
-        let (link, running) = PeerLink::new(node, lane, self.shared.context.clone());
+        let (link, driver) = PeerLink::new(node, lane, self.shared.context.clone());
         let stopping = self.shared.tasks.stopping();
         self.shared.tasks.spawn(async move {
             tokio::select! {
-                () = running => {}
+                () = driver => {}
                 () = stopping.cancelled() => {}
             }
         });
@@ -303,7 +302,7 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
 }
 
 /// Requests to join the cluster through the node at `address`, which must hold one of the
-/// `expected` keys. Adds the proof that this node holds `own` to the request.
+/// `expected` keys. Adds the proof that this node holds `own_key` to the request.
 ///
 /// # Errors
 /// Fails if the address is unreachable, or the node there has an unexpected key or does not know
@@ -312,12 +311,12 @@ pub async fn join(
     address: &str,
     expected: &[KeyHash],
     token_key: &NodeKey,
-    own: &NodeKey,
+    own_key: &NodeKey,
     mut join: JoinRequest,
     time_limit: Duration,
 ) -> io::Result<JoinResponse> {
     let call = |channel: &ChannelBinding| {
-        (join.public_key, join.signature) = own.prove(channel)?;
+        (join.public_key, join.signature) = own_key.prove(channel)?;
         Ok(PeerCall::Join(join))
     };
     let answer = call_at(address, expected, token_key, call, time_limit).await?;
@@ -366,7 +365,7 @@ pub async fn announce_address(
     Err(unexpected(&answer))
 }
 
-/// Returns the removal notice that a peer has for the node with `key`, or `None` if it has none or does not answer.
+/// Asks a peer whether the node with `key` was removed. Returns `None` if the peer has no notice or does not answer.
 pub async fn removal_at(
     peer: &PeerEndpoint,
     key: &NodeKey,

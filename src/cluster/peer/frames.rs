@@ -36,7 +36,7 @@ pub(super) struct FrameHeader {
     pub(super) bytes: usize,
     /// The call number, which increases on each connection.
     pub(super) number: u64,
-    /// How long the caller waits; zero in an answer.
+    /// The caller's timeout. It is zero in an answer.
     pub(super) within: Duration,
     pub(super) kind: FrameKind,
 }
@@ -163,7 +163,7 @@ mod tests {
         let within = Duration::from_millis(250);
         write(&mut out, 7, within, FrameKind::Call, body)
             .await
-            .expect("small");
+            .expect("the frame is written");
         out
     }
 
@@ -177,7 +177,7 @@ mod tests {
         let mut stream = bytes.as_slice();
         let head = read_header(&mut stream, 4)
             .await
-            .expect("a head")
+            .expect("a valid header")
             .expect("a frame");
         let expected = FrameHeader {
             bytes: 4,
@@ -186,12 +186,12 @@ mod tests {
             kind: FrameKind::Call,
         };
         assert_eq!(head, expected);
-        let body = read_body(&mut stream, 4, || {}).await.expect("whole");
+        let body = read_body(&mut stream, 4, || {}).await.expect("a full body");
         assert_eq!(body, &b"body"[..]);
         assert!(
             read_header(&mut stream, 4)
                 .await
-                .expect("the end")
+                .expect("the stream ends cleanly")
                 .is_none()
         );
     }

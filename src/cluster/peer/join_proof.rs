@@ -76,11 +76,16 @@ impl NodeKey {
     /// Returns the public key and a signature that proves its possession in this session.
     pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
-        let unfit = || io::Error::other("the key of this node is not an ECDSA P-256 key");
-        let public = certified.key.public_key().ok_or_else(unfit)?;
+        let wrong_type = || io::Error::other("the key of this node is not an ECDSA P-256 key");
+        let public = certified.key.public_key().ok_or_else(wrong_type)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
-        let signer = certified.key.choose_scheme(&schemes).ok_or_else(unfit)?;
-        let signature = signer.sign(&signed(channel)).map_err(io::Error::other)?;
+        let signer = certified
+            .key
+            .choose_scheme(&schemes)
+            .ok_or_else(wrong_type)?;
+        let signature = signer
+            .sign(&proof_message(channel))
+            .map_err(io::Error::other)?;
         Ok((Bytes::copy_from_slice(&public), signature.into()))
     }
 }
@@ -96,19 +101,19 @@ pub(super) fn verify_proof(
         return None;
     }
     let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let known = provider.signature_verification_algorithms.mapping;
+    let mapping = provider.signature_verification_algorithms.mapping;
     let wanted = SignatureScheme::ECDSA_NISTP256_SHA256;
-    let (_, algorithms) = known.iter().find(|(scheme, _)| *scheme == wanted)?;
+    let (_, algorithms) = mapping.iter().find(|(scheme, _)| *scheme == wanted)?;
     let algorithm = algorithms
         .iter()
-        .find(|known| *known.public_key_alg_id() == P256_SPKI[P256_ALGORITHM])?;
+        .find(|candidate| *candidate.public_key_alg_id() == P256_SPKI[P256_ALGORITHM])?;
     algorithm
-        .verify_signature(point, &signed(channel), signature)
+        .verify_signature(point, &proof_message(channel), signature)
         .ok()?;
     Some(Sha256::digest(public).into())
 }
 
-fn signed(channel: &ChannelBinding) -> Vec<u8> {
+fn proof_message(channel: &ChannelBinding) -> Vec<u8> {
     [PROOF_DOMAIN, channel].concat()
 }
 

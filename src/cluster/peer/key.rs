@@ -143,8 +143,8 @@ mod tests {
     #[test]
     fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
         let dir = tempfile::tempdir().expect("a directory");
-        let generated = NodeKey::load_or_generate(dir.path()).expect("made");
-        let again = NodeKey::load_or_generate(dir.path()).expect("kept");
+        let generated = NodeKey::load_or_generate(dir.path()).expect("a new key");
+        let again = NodeKey::load_or_generate(dir.path()).expect("the stored key");
         assert_eq!(generated.key_hash(), again.key_hash());
         let path = dir.path().join(KEY_FILE);
         let mode = std::fs::metadata(&path)

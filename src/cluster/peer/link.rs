@@ -34,7 +34,7 @@ use crate::net::limits::WriteTimeout;
 use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of queued calls.
-const WAITING_MAX: usize = 64;
+const QUEUED_MAX: usize = 64;
 
 /// The maximum total size of queued calls.
 const WAITING_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
@@ -51,7 +51,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// An idle connection is closed after this time, which is shorter than the server's timeout.
 const IDLE: Duration = Duration::from_secs(30);
 
-/// A shorter silence never closes the connection, even if calls have shorter timeouts.
+/// The minimum time without incoming bytes before a connection is closed, even if calls have shorter timeouts.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The error kind of a call that was not sent. After any other error, it may have been processed.
@@ -68,7 +68,7 @@ pub struct KeyRejected;
 pub(super) enum Lane {
     /// Elections and replication, which wait only for the disk.
     Raft,
-    /// Raft calls that wait for the log, and therefore stall without a quorum.
+    /// Raft calls that wait for a commit, and therefore stall without a quorum.
     Log,
     /// All other small calls.
     Calls,
@@ -99,7 +99,7 @@ pub(super) struct LinkContext {
 pub(super) struct PeerLink {
     calls: mpsc::Sender<QueuedCall>,
     bytes: Arc<Semaphore>,
-    late: Arc<Notify>,
+    timed_out: Arc<Notify>,
 }
 
 /// A queued call.
@@ -126,12 +126,12 @@ impl PeerLink {
         lane: Lane,
         context: LinkContext,
     ) -> (Self, impl Future<Output = ()> + Send) {
-        let (calls, waiting) = mpsc::channel(WAITING_MAX);
-        let late = Arc::new(Notify::new());
+        let (calls, queued) = mpsc::channel(QUEUED_MAX);
+        let timed_out = Arc::new(Notify::new());
         let link = Self {
             calls,
             bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX / BUDGET_UNIT_BYTES)),
-            late: late.clone(),
+            timed_out: timed_out.clone(),
         };
         // Only this lane is in constant use on a leader or candidate.
         let is_watched = lane == Lane::Raft;
@@ -140,12 +140,12 @@ impl PeerLink {
             node,
             lane,
             context,
-            late,
+            timed_out,
             failures: 0,
             deferred: None,
             watch,
         };
-        (link, runner.run(waiting))
+        (link, runner.run(queued))
     }
 
     /// Returns whether the link's task has ended.
@@ -173,7 +173,7 @@ impl PeerLink {
             answered.await.map_err(io::Error::other)?
         };
         timeout(within, round_trip).await.unwrap_or_else(|_| {
-            self.late.notify_one();
+            self.timed_out.notify_one();
             Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the other node did not answer in time",
@@ -187,10 +187,10 @@ struct LinkDriver {
     node: NodeId,
     lane: Lane,
     context: LinkContext,
-    late: Arc<Notify>,
+    timed_out: Arc<Notify>,
     /// The number of consecutive connection attempts without any response.
     failures: u32,
-    /// A call that was taken and not sent yet.
+    /// A call that was taken from the queue but has not been sent yet.
     deferred: Option<QueuedCall>,
     /// Tracks outages of the peer.
     watch: Option<OutageWatch>,
@@ -206,8 +206,8 @@ impl LinkDriver {
                 return;
             }
             let failed = match self.connect(&mut calls).await {
-                Ok((stream, known)) => {
-                    let connection = LinkConnection::new(known, self.watch.clone());
+                Ok((stream, endpoint)) => {
+                    let connection = LinkConnection::new(endpoint, self.watch.clone());
                     let ended = self.run_connection(&connection, stream, &mut calls).await;
                     let why = ended.err().map(explain_tls_error);
                     connection.end(why.as_ref());
@@ -241,9 +241,9 @@ impl LinkDriver {
         &self,
         calls: &mut mpsc::Receiver<QueuedCall>,
     ) -> io::Result<(TlsStream<WriteTimeout<TcpStream>>, PeerEndpoint)> {
-        let known = self.context.book.of(self.node).ok_or_else(unknown_peer)?;
-        let expected = vec![known.key];
-        let connecting = connect(&known.address, &self.context.key, expected);
+        let endpoint = self.context.book.of(self.node).ok_or_else(unknown_peer)?;
+        let expected = vec![endpoint.key];
+        let connecting = connect(&endpoint.address, &self.context.key, expected);
         let connected = if self.failures == 0 {
             connecting.await
         } else {
@@ -253,7 +253,7 @@ impl LinkDriver {
                 never = fail_calls(calls, &error) => match never {},
             }
         };
-        connected.map(|(stream, _)| (stream, known))
+        connected.map(|(stream, _)| (stream, endpoint))
     }
 
     /// Sends calls until the connection fails or is no longer needed.
@@ -265,7 +265,7 @@ impl LinkDriver {
     ) -> io::Result<()> {
         let (mut incoming, mut outgoing) = split(stream);
         let (book, node, kind) = (self.context.book.clone(), self.node, self.lane.kind());
-        let is_current = || book.all().get(&node) == Some(&connection.known);
+        let is_current = || book.all().get(&node) == Some(&connection.endpoint);
         let deferred = &mut self.deferred;
         let writing = async {
             let mut number = 0;
@@ -276,7 +276,7 @@ impl LinkDriver {
                     *deferred = match timeout(IDLE, calls.recv()).await {
                         Ok(Some(call)) => Some(call),
                         Ok(None) => return Ok(()),
-                        Err(_) if connection.waiting.lock().is_empty() => return Ok(()),
+                        Err(_) if connection.pending.lock().is_empty() => return Ok(()),
                         Err(_) => continue,
                     };
                 }
@@ -295,16 +295,16 @@ impl LinkDriver {
         tokio::select! {
             ended = writing => ended,
             ended = connection.read_responses(&mut incoming) => ended,
-            ended = connection.watch(&self.late) => ended,
+            ended = connection.watch(&self.timed_out) => ended,
         }
     }
 }
 
 /// The pending calls of one connection.
 struct LinkConnection {
-    known: PeerEndpoint,
+    endpoint: PeerEndpoint,
     slots: Arc<Semaphore>,
-    waiting: Mutex<BTreeMap<u64, PendingCall>>,
+    pending: Mutex<BTreeMap<u64, PendingCall>>,
     /// The boot time in milliseconds at which bytes last arrived, or 0 if none have.
     received: AtomicU64,
     /// Notified of the first response.
@@ -312,11 +312,11 @@ struct LinkConnection {
 }
 
 impl LinkConnection {
-    fn new(known: PeerEndpoint, watch: Option<OutageWatch>) -> Self {
+    fn new(endpoint: PeerEndpoint, watch: Option<OutageWatch>) -> Self {
         Self {
-            known,
+            endpoint,
             slots: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
             received: AtomicU64::new(0),
             watch,
         }
@@ -329,13 +329,13 @@ impl LinkConnection {
         answer: oneshot::Sender<io::Result<Bytes>>,
         slot: OwnedSemaphorePermit,
     ) {
-        let waiting = PendingCall {
+        let pending = PendingCall {
             sent_ms: SystemClock.boot_ms(),
             within,
             answer,
             _slot: slot,
         };
-        self.waiting.lock().insert(number, waiting);
+        self.pending.lock().insert(number, pending);
     }
 
     /// Reads responses and passes them to their callers.
@@ -345,7 +345,7 @@ impl LinkConnection {
             if self.received.swap(now_ms, Ordering::Relaxed) == 0
                 && let Some(watch) = &self.watch
             {
-                watch.answered(&self.known.address);
+                watch.answered(&self.endpoint.address);
             }
         };
         loop {
@@ -363,30 +363,30 @@ impl LinkConnection {
                 }
             };
             received();
-            let is_expected = self.waiting.lock().contains_key(&head.number);
+            let is_expected = self.pending.lock().contains_key(&head.number);
             if head.kind != FrameKind::Answer || !is_expected {
                 PeerRejection::Unsolicited.count();
                 let why = "the peer sent a frame that matches no pending call";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }
             let body = frames::read_body(stream, head.bytes, received).await?;
-            if let Some(waiting) = self.waiting.lock().remove(&head.number) {
+            if let Some(pending) = self.pending.lock().remove(&head.number) {
                 // The caller may have timed out.
-                drop(waiting.answer.send(Ok(body)));
+                drop(pending.answer.send(Ok(body)));
             }
         }
     }
 
     /// Fails when the peer has been silent for the whole timeout of a call. A live peer always
-    /// responds in time, if only with a refusal.
-    async fn watch(&self, late: &Notify) -> io::Result<()> {
+    /// responds in time, at least with a refusal.
+    async fn watch(&self, timed_out: &Notify) -> io::Result<()> {
         loop {
-            late.notified().await;
+            timed_out.notified().await;
             let (now_ms, received_ms) =
                 (SystemClock.boot_ms(), self.received.load(Ordering::Relaxed));
-            let is_silent = self.waiting.lock().values().any(|waiting| {
-                let silent_ms = now_ms.saturating_sub(waiting.sent_ms.max(received_ms));
-                Duration::from_millis(silent_ms) >= waiting.within.max(SILENCE_MIN)
+            let is_silent = self.pending.lock().values().any(|pending| {
+                let silent_ms = now_ms.saturating_sub(pending.sent_ms.max(received_ms));
+                Duration::from_millis(silent_ms) >= pending.within.max(SILENCE_MIN)
             });
             if is_silent {
                 let why = "the other node does not answer any more";
@@ -404,9 +404,9 @@ impl LinkConnection {
             || "the connection was closed".to_owned(),
             ToString::to_string,
         );
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        for waiting in waiting.into_values() {
-            drop(waiting.answer.send(Err(io::Error::new(kind, text.clone()))));
+        let pending = std::mem::take(&mut *self.pending.lock());
+        for pending in pending.into_values() {
+            drop(pending.answer.send(Err(io::Error::new(kind, text.clone()))));
         }
     }
 }
@@ -454,8 +454,8 @@ pub(super) async fn connect(
 /// Exponential backoff with jitter: between half and all of the nominal delay.
 fn backoff(failures: u32, random: u64) -> Duration {
     let doublings = failures.saturating_sub(1).min(10);
-    let whole = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
-    let half_ms = u64::try_from(whole.as_millis()).unwrap_or(u64::MAX) / 2;
+    let nominal = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
+    let half_ms = u64::try_from(nominal.as_millis()).unwrap_or(u64::MAX) / 2;
     Duration::from_millis(half_ms + random % (half_ms + 1))
 }
 
@@ -483,11 +483,11 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_a_second_with_jitter() {
-        let ends = |failures| {
+        let bounds = |failures| {
             let one = |random| u64::try_from(backoff(failures, random).as_millis()).expect("short");
             (one(0), one(u64::MAX).max(one(500)).max(one(25)))
         };
-        assert_eq!(ends(1), (25, 50));
+        assert_eq!(bounds(1), (25, 50));
         assert_eq!(backoff(2, 50), Duration::from_millis(100));
         assert_eq!(backoff(3, 100), Duration::from_millis(200));
         assert_eq!(

@@ -75,10 +75,12 @@ struct PeerListenerState {
     non_members: Semaphore,
     log_limiter: LogLimiter,
     /// The key of this node.
-    own: KeyHash,
+    own_key: KeyHash,
     memory: CallMemory,
-    unknown: Mutex<BTreeMap<IpAddr, usize>>,
-    members: Mutex<BTreeMap<KeyHash, VecDeque<CancellationToken>>>,
+    /// The number of connections from each address that have not presented a member's key.
+    per_address: Mutex<BTreeMap<IpAddr, usize>>,
+    /// The connections of each key, oldest first.
+    per_key: Mutex<BTreeMap<KeyHash, VecDeque<CancellationToken>>>,
 }
 
 impl PeerListener {
@@ -104,10 +106,10 @@ impl PeerListener {
             slots: ConnectionSlots::new(LISTENER, CONNECTIONS_MAX),
             non_members: Semaphore::new(NON_MEMBERS_MAX),
             log_limiter: LogLimiter::default(),
-            own: key.key_hash(),
+            own_key: key.key_hash(),
             memory: CallMemory::new(),
-            unknown: Mutex::default(),
-            members: Mutex::default(),
+            per_address: Mutex::default(),
+            per_key: Mutex::default(),
         });
         let failed = |error: &io::Error| {
             tracing::warn!(%error, "the peer listener cannot accept a connection");
@@ -222,8 +224,8 @@ fn classify_error(error: Option<&rustls::Error>) -> (PeerRejection, &'static str
 async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     drop(stream.shutdown().await);
     let mut rest = stream.take(LINGER_BYTES_MAX);
-    let mut nowhere = tokio::io::sink();
-    drop(timeout(LINGER, tokio::io::copy(&mut rest, &mut nowhere)).await);
+    let mut discard = tokio::io::sink();
+    drop(timeout(LINGER, tokio::io::copy(&mut rest, &mut discard)).await);
 }
 
 /// Serves a connection with the limits that apply to its key.
@@ -264,7 +266,7 @@ async fn serve_caller(
         }
         Some(PeerIdentity::Member(_)) => {
             drop(address_permit);
-            if key == state.own {
+            if key == state.own_key {
                 log_duplicate(state, peer);
             }
             // Unauthenticated connections must not evict a member.
@@ -282,7 +284,7 @@ async fn serve_caller(
     }
 }
 
-/// Serves a node of another cluster. Its connection can be evicted, so it never keeps a member out.
+/// Serves a node of another cluster. The connection can be evicted, so it never takes the slot of a member.
 async fn serve_region(
     state: &Arc<PeerListenerState>,
     stream: TlsStream<WriteTimeout<TcpStream>>,
@@ -330,8 +332,8 @@ struct AddressPermit {
 impl AddressPermit {
     fn of(state: &Arc<PeerListenerState>, address: IpAddr) -> Option<Self> {
         let address = address.to_canonical();
-        let mut unknown = state.unknown.lock();
-        let count = unknown.entry(address).or_default();
+        let mut per_address = state.per_address.lock();
+        let count = per_address.entry(address).or_default();
         if *count >= PER_ADDRESS_MAX {
             return None;
         }
@@ -345,11 +347,11 @@ impl AddressPermit {
 
 impl Drop for AddressPermit {
     fn drop(&mut self) {
-        let mut unknown = self.state.unknown.lock();
-        if let Some(count) = unknown.get_mut(&self.address) {
+        let mut per_address = self.state.per_address.lock();
+        if let Some(count) = per_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
-                unknown.remove(&self.address);
+                per_address.remove(&self.address);
             }
         }
     }
@@ -365,8 +367,8 @@ struct KeyPermit {
 impl KeyPermit {
     fn take(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
         let ended = CancellationToken::new();
-        let mut members = state.members.lock();
-        let permits = members.entry(key).or_default();
+        let mut per_key = state.per_key.lock();
+        let permits = per_key.entry(key).or_default();
         permits.retain(|permit| !permit.is_cancelled());
         if permits.len() >= PER_MEMBER_MAX {
             PeerRejection::Overloaded.count();
@@ -386,11 +388,11 @@ impl KeyPermit {
 impl Drop for KeyPermit {
     fn drop(&mut self) {
         self.ended.cancel();
-        let mut members = self.state.members.lock();
-        if let Some(permits) = members.get_mut(&self.key) {
+        let mut per_key = self.state.per_key.lock();
+        if let Some(permits) = per_key.get_mut(&self.key) {
             permits.retain(|permit| !permit.is_cancelled());
             if permits.is_empty() {
-                members.remove(&self.key);
+                per_key.remove(&self.key);
             }
         }
     }

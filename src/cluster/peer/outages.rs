@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::address_book::AddressBook;
 use crate::clock::SystemClock;
 
-/// An outage is logged once it has lasted this long: a node that restarts is back sooner.
+/// An outage is logged once it has lasted this long, which is longer than the restart of a node.
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
 /// A failure after a longer gap between attempts starts a new outage, because the peer may have
@@ -37,8 +37,8 @@ impl OutageWatch {
         let Some(duration) = self.outages.failed(node, SystemClock.boot_ms()) else {
             return;
         };
-        let known = book.of(node);
-        let address = known.map_or_else(|| "no address".into(), |known| known.address);
+        let endpoint = book.of(node);
+        let address = endpoint.map_or_else(|| "no address".into(), |endpoint| endpoint.address);
         let seconds = duration.as_secs();
         tracing::warn!(
             peer.id = node.0,
@@ -102,7 +102,7 @@ impl Outages {
         outage.is_logged.then(|| elapsed(outage.since_ms, now_ms))
     }
 
-    /// The nodes that do not answer now.
+    /// Returns the nodes that are currently unreachable.
     pub(super) fn unreachable(&self, now_ms: u64) -> BTreeSet<NodeId> {
         let nodes = self.nodes.lock();
         let recent = nodes

@@ -27,7 +27,7 @@ pub trait RegionHandler: Send + Sync + 'static {
     -> BoxFuture<'static, ()>;
 }
 
-/// Connects to a node of another cluster that has one of the `expected` keys. The caller limits the time.
+/// Connects to a node of another cluster that has one of the `expected` keys. The caller must apply a timeout.
 ///
 /// # Errors
 /// Fails if the node is unreachable, has another key, or does not accept `key`.
@@ -44,7 +44,8 @@ pub async fn connect_region(
     let mut stream = TlsConnector::from(Arc::new(settings))
         .connect(name, stream)
         .await?;
-    // In TLS 1.3, a server refuses a key after the client has finished. Its first bytes show that it did not.
+    // In TLS 1.3, a server rejects a key only after the client has finished the handshake. Wait for the server's
+    // first bytes, which prove that it accepted the key.
     if stream.fill_buf().await?.is_empty() {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }

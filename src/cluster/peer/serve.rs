@@ -86,11 +86,11 @@ impl CallMemory {
     }
 }
 
-/// A call that is to be served.
+/// A call that has been read and waits to be served.
 struct IncomingCall {
     number: u64,
     within: Duration,
-    asked: Result<(PeerIdentity, PeerCall), CallRefusal>,
+    authorized: Result<(PeerIdentity, PeerCall), CallRefusal>,
     permits: Permits,
 }
 
@@ -119,22 +119,22 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
     context: &ServeContext,
 ) -> io::Result<()> {
     let (mut incoming, mut outgoing) = split(stream);
-    let (jobs_in, jobs) = mpsc::channel(IN_FLIGHT_MAX);
-    let (done_in, mut done) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
+    let (jobs_tx, jobs) = mpsc::channel(IN_FLIGHT_MAX);
+    let (done_tx, mut done) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
     let writing = async {
         while let Some(done) = done.recv().await {
-            let (number, none) = (done.number, Duration::ZERO);
-            frames::write(&mut outgoing, number, none, FrameKind::Answer, &done.answer).await?;
+            let (number, zero) = (done.number, Duration::ZERO);
+            frames::write(&mut outgoing, number, zero, FrameKind::Answer, &done.answer).await?;
         }
         Ok(())
     };
     let working = async {
-        run_calls(context, jobs, done_in).await;
+        run_calls(context, jobs, done_tx).await;
         Ok(())
     };
     // Closing the connection cancels its calls.
     tokio::select! {
-        ended = read(&mut incoming, context, jobs_in) => ended,
+        ended = read(&mut incoming, context, jobs_tx) => ended,
         ended = async { tokio::try_join!(working, writing) } => ended.map(|((), ())| ()),
     }
 }
@@ -146,7 +146,7 @@ async fn read(
     jobs: mpsc::Sender<IncomingCall>,
 ) -> io::Result<()> {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut last = 0;
+    let mut last_number = 0;
     for _ in 0..context.calls_max {
         let slot = slots.clone().acquire_owned().await;
         let slot = slot.map_err(io::Error::other)?;
@@ -158,11 +158,11 @@ async fn read(
             PeerRejection::Unsolicited.count();
             return Err(protocol_error("received a response instead of a call"));
         }
-        if head.number <= last {
+        if head.number <= last_number {
             PeerRejection::Replayed.count();
             return Err(protocol_error("the call number was already used"));
         }
-        last = head.number;
+        last_number = head.number;
         let job = timeout(PAYLOAD_TIMEOUT, read_call(stream, context, &head, slot)).await??;
         if jobs.send(job).await.is_err() {
             return Ok(());
@@ -207,7 +207,7 @@ async fn read_call(
         return Err(io::ErrorKind::PermissionDenied.into());
     };
     let authorized = authorize(caller, &body);
-    let answer = match &authorized {
+    let answer_permit = match &authorized {
         Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
             context
                 .memory
@@ -219,11 +219,11 @@ async fn read_call(
     Ok(IncomingCall {
         number: head.number,
         within: head.within.min(CALL_TIMEOUT_MAX),
-        asked: authorized.map(|call| (caller, call.1)),
+        authorized: authorized.map(|call| (caller, call.1)),
         permits: Permits {
             _slot: slot,
             _bytes: bytes,
-            _answer: answer,
+            _answer: answer_permit,
         },
     })
 }
@@ -272,7 +272,7 @@ async fn run_calls(
 }
 
 async fn handle_request(context: &ServeContext, job: IncomingCall) -> CompletedCall {
-    let answer = match job.asked {
+    let answer = match job.authorized {
         Err(refusal) => PeerAnswer::Refused(refusal),
         Ok((caller, call)) => {
             let served = timeout(job.within, route(context, caller, call)).await;
@@ -350,6 +350,6 @@ fn refuse_frame(error: FrameError) -> io::Error {
     error.into_io()
 }
 
-fn protocol_error(kind: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, kind)
+fn protocol_error(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

@@ -20,14 +20,14 @@ use super::*;
 use crate::net;
 use crate::tasks::Tasks;
 
-/// A timeout that only a hang reaches, even on a busy machine.
+/// A timeout that expires only if a test hangs, even on a busy machine.
 pub(super) const LONG: Duration = Duration::from_secs(25);
 
 /// Waits until the value satisfies the predicate.
 pub(super) async fn until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
     let seen = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
-    seen.expect("in time").expect("watched");
+    seen.expect("no timeout").expect("the sender exists");
 }
 
 /// Answers calls of other nodes.
@@ -58,7 +58,7 @@ impl FakeHandler {
         }
     }
 
-    fn from(&self, node: NodeId) {
+    fn record_caller(&self, node: NodeId) {
         self.caller.send_replace(Some(PeerIdentity::Member(node)));
     }
 }
@@ -88,7 +88,7 @@ pub(super) const TOO_LARGE: BodyHash = BodyHash([9; 32]);
 
 impl PeerHandler for FakeHandler {
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
-        self.from(from);
+        self.record_caller(from);
         let index = u64::from(request.is_urgent());
         std::future::ready(response(index)).boxed()
     }
@@ -111,11 +111,11 @@ impl PeerHandler for FakeHandler {
     }
 
     fn exchange(&self, from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
-        self.from(from);
+        self.record_caller(from);
         async move {
             self.began.send_modify(|began| *began += 1);
             if exchange.body == b"wait"[..] {
-                self.gate.acquire().await.expect("open").forget();
+                self.gate.acquire().await.expect("the gate exists").forget();
             }
             ForwardedReply {
                 status: 200,
@@ -131,7 +131,7 @@ impl PeerHandler for FakeHandler {
         from: NodeId,
         uids: Vec<InstanceUid>,
     ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
-        self.from(from);
+        self.record_caller(from);
         let seen = uids.iter().map(|uid| {
             (!uid.is_nil()).then_some(AgentActivity {
                 seen_wall_ms: 5,
@@ -142,7 +142,7 @@ impl PeerHandler for FakeHandler {
     }
 
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>> {
-        self.from(from);
+        self.record_caller(from);
         self.bodies.send_modify(|bodies| *bodies += 1);
         let bytes = match hash {
             BodyHash([0, ..]) => None,
@@ -291,31 +291,31 @@ impl StallingProxy {
         let tasks = Tasks::new();
         let flow = watch::Sender::new(Flow::Open);
         let carried = Arc::new(watch::Sender::new(Vec::new()));
-        let (to, flows, counts, carrying) =
+        let (to, flows, counts, spawner) =
             (node.address, flow.clone(), carried.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
             |error| panic!("{error}"),
-            move |near, _| {
+            move |client, _| {
                 let number = counts.borrow().len();
                 counts.send_modify(|counts| counts.push(0));
                 let (flows, counts) = (flows.subscribe(), counts.clone());
-                let stopping = carrying.stopping();
+                let stopping = spawner.stopping();
                 let carry = async move {
-                    let far = connect_with_small_buffer(to).await;
-                    let ((near_in, mut near_out), (far_in, mut far_out)) =
-                        (near.into_split(), far.into_split());
+                    let upstream = connect_with_small_buffer(to).await;
+                    let ((client_in, mut client_out), (node_in, mut node_out)) =
+                        (client.into_split(), upstream.into_split());
                     let relay_requests = async {
-                        let mut near_in = near_in;
-                        drop(tokio::io::copy(&mut near_in, &mut far_out).await);
+                        let mut client_in = client_in;
+                        drop(tokio::io::copy(&mut client_in, &mut node_out).await);
                     };
                     tokio::select! {
                         () = relay_requests => {}
-                        () = relay_responses(far_in, &mut near_out, flows, &counts, number) => {}
+                        () = relay_responses(node_in, &mut client_out, flows, &counts, number) => {}
                     }
                 };
-                carrying.spawn(async move {
+                spawner.spawn(async move {
                     tokio::select! {
                         () = carry => {}
                         () = stopping.cancelled() => {}

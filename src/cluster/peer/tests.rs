@@ -24,10 +24,10 @@ use crate::tasks::Tasks;
 mod impostor;
 
 /// More than the limit of concurrent calls per connection.
-const MANY: usize = 200;
+const MANY_CALLS: usize = 200;
 
-/// The number of calls made beside a stalled one, few enough that it does not time out.
-const SOME: usize = 20;
+/// The number of calls made while another call is stalled. It is small, so that the stalled call does not time out.
+const FEW_CALLS: usize = 20;
 
 fn kind<T: std::fmt::Debug>(answer: io::Result<T>) -> io::ErrorKind {
     answer.expect_err("refused").kind()
@@ -73,7 +73,7 @@ async fn nodes_call_each_other_both_ways() {
             .body(id, BodyHash([1; 32]), LONG)
             .await
             .expect("answered");
-        assert_eq!(body.expect("there").len(), LARGE_BYTES);
+        assert_eq!(body.expect("the body exists").len(), LARGE_BYTES);
         let body = peers
             .body(id, BodyHash([0; 32]), LONG)
             .await
@@ -258,29 +258,30 @@ async fn a_node_that_moved_is_found_with_the_next_call() {
 #[tokio::test]
 async fn concurrent_calls_are_limited() {
     let (one, two) = pair().await;
-    let all = join_all((0..MANY).map(|_| one.poll(&two, "wait")));
+    let all = join_all((0..MANY_CALLS).map(|_| one.poll(&two, "wait")));
     let served = async {
         until(&two.answers.began, |began| *began == serve::IN_FLIGHT_MAX).await;
-        // the other lanes are free, and answers come in any order
+        // The other lanes are free, and answers can arrive in any order.
         one.peers
             .raft(two.id, vote(), LONG)
             .await
             .expect("answered");
         assert_eq!(*two.answers.began.borrow(), serve::IN_FLIGHT_MAX);
-        two.answers.gate.add_permits(MANY);
+        two.answers.gate.add_permits(MANY_CALLS);
     };
     let (answers, ()) = tokio::join!(all, served);
     for answer in answers {
         assert_eq!(answer.expect("answered"), &b"wait"[..]);
     }
-    assert_eq!(*two.answers.began.borrow(), MANY);
+    assert_eq!(*two.answers.began.borrow(), MANY_CALLS);
 }
 
 #[tokio::test]
 async fn a_timed_out_call_is_cancelled_on_both_sides() {
     let (one, two) = pair().await;
     let short = Duration::from_millis(20);
-    let calls = join_all((0..MANY).map(|_| one.peers.exchange(two.id, exchange("wait"), short)));
+    let calls =
+        join_all((0..MANY_CALLS).map(|_| one.peers.exchange(two.id, exchange("wait"), short)));
     for late in calls.await {
         assert_eq!(kind(late), io::ErrorKind::TimedOut);
     }
@@ -330,9 +331,9 @@ async fn an_unreachable_node_is_retried_with_backoff() {
     while tries.load(Ordering::Relaxed) < 6 {
         assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
     }
-    // five pauses of at least half of 50 ms, doubled each time
-    let least = Duration::from_millis(25 + 50 + 100 + 200 + 400);
-    assert!(SystemClock.elapsed(since) >= least);
+    // There are five pauses. The first lasts at least 25 ms, and each minimum is twice the previous one.
+    let minimum = Duration::from_millis(25 + 50 + 100 + 200 + 400);
+    assert!(SystemClock.elapsed(since) >= minimum);
     tasks.stop();
 }
 
@@ -368,12 +369,12 @@ async fn a_large_body_does_not_delay_other_calls() {
     let hash = BodyHash([1; 32]);
     let large = one.peers.body(two.id, hash, LONG);
     let small = async {
-        // the body is stuck half way
+        // Wait until the body stalls in the proxy.
         until(&proxy.carried, |carried| {
             carried.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)
         })
         .await;
-        for _ in 0..SOME {
+        for _ in 0..FEW_CALLS {
             one.poll(&two, "poll").await.expect("answered");
             one.peers
                 .raft(two.id, vote(), LONG)
@@ -388,7 +389,7 @@ async fn a_large_body_does_not_delay_other_calls() {
         body = &mut large => panic!("passed a stalled proxy: {body:?}"),
         () = small => {}
     }
-    let body = large.await.expect("answered").expect("there");
+    let body = large.await.expect("answered").expect("the body exists");
     assert_eq!(body.len(), LARGE_BYTES);
 }
 
@@ -428,15 +429,18 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
     let served = async {
         until(&two.answers.bodies, |bodies| *bodies >= 7).await;
-        for _ in 0..SOME {
+        for _ in 0..FEW_CALLS {
             one.poll(&two, "poll").await.expect("answered");
         }
-        // seven fit into 64 MiB
+        // Only seven bodies fit into the budget of 64 MiB.
         assert_eq!(*two.answers.bodies.borrow(), 7);
         proxy.flow.send_replace(Flow::Open);
     };
     let (bodies, ()) = tokio::join!(join_all(bodies), served);
     for body in bodies {
-        assert_eq!(body.expect("answered").expect("there").len(), LARGE_BYTES);
+        assert_eq!(
+            body.expect("answered").expect("the body exists").len(),
+            LARGE_BYTES
+        );
     }
 }

@@ -45,8 +45,9 @@ pub enum PeerIdentity {
 /// The keys that the peer listener accepts. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys {
-    known: Arc<ArcSwap<KeySets>>,
-    /// Decides on the keys of other clusters. It is weak because the handler refers to the whole node.
+    sets: Arc<ArcSwap<KeySets>>,
+    /// The handler that checks the keys of other clusters. The reference is weak because the handler refers to the
+    /// whole node.
     regions: Arc<OnceLock<Weak<dyn RegionHandler>>>,
     /// The key derived from `cluster.secret`, and the server name under which this node presents it.
     shared: Option<Arc<(NodeKey, String)>>,
@@ -55,7 +56,7 @@ pub struct TrustedKeys {
 #[derive(Clone, Debug, Default)]
 struct KeySets {
     members: BTreeMap<KeyHash, NodeId>,
-    bearers: BTreeSet<KeyHash>,
+    join_tokens: BTreeSet<KeyHash>,
     removed: BTreeMap<KeyHash, RemovalNotice>,
 }
 
@@ -66,8 +67,8 @@ impl TrustedKeys {
         Self::default()
     }
 
-    /// Creates a set that accepts the key derived from `cluster.secret` like that of a join token. `address` is the
-    /// entry of this node in `cluster.seeds`.
+    /// Creates a set that treats the key derived from `cluster.secret` like a join token's key. `address` is this
+    /// node's entry in `cluster.seeds`.
     #[must_use]
     pub fn with_shared(shared: NodeKey, address: &str) -> Self {
         Self {
@@ -84,33 +85,33 @@ impl TrustedKeys {
 
     /// Sets the keys of the members. Also applies to the next call on open connections.
     pub fn set_members(&self, members: &BTreeMap<KeyHash, NodeId>) {
-        self.known.rcu(|known| KeySets {
+        self.sets.rcu(|sets| KeySets {
             members: members.clone(),
-            ..KeySets::clone(known)
+            ..KeySets::clone(sets)
         });
     }
 
     /// Sets the keys of the join tokens. Include spent and expired tokens, so that their holders
     /// learn why they cannot join.
-    pub fn set_join_tokens(&self, bearers: &BTreeSet<KeyHash>) {
+    pub fn set_join_tokens(&self, join_tokens: &BTreeSet<KeyHash>) {
         // This is called often and rarely changes anything.
-        if self.known.load().bearers == *bearers {
+        if self.sets.load().join_tokens == *join_tokens {
             return;
         }
-        self.known.rcu(|known| KeySets {
-            bearers: bearers.clone(),
-            ..KeySets::clone(known)
+        self.sets.rcu(|sets| KeySets {
+            join_tokens: join_tokens.clone(),
+            ..KeySets::clone(sets)
         });
     }
 
     /// Sets the keys of removed nodes, so that they can be notified.
     pub fn set_removed(&self, removed: &BTreeMap<KeyHash, RemovalNotice>) {
-        if self.known.load().removed == *removed {
+        if self.sets.load().removed == *removed {
             return;
         }
-        self.known.rcu(|known| KeySets {
+        self.sets.rcu(|sets| KeySets {
             removed: removed.clone(),
-            ..KeySets::clone(known)
+            ..KeySets::clone(sets)
         });
     }
 
@@ -129,16 +130,16 @@ impl TrustedKeys {
 
     /// Returns the identity for `key`, or `None` if it is not trusted.
     pub fn caller(&self, key: &KeyHash) -> Option<PeerIdentity> {
-        let known = self.known.load();
-        let member = known.members.get(key).copied().map(PeerIdentity::Member);
+        let sets = self.sets.load();
+        let member = sets.members.get(key).copied().map(PeerIdentity::Member);
         let bearer = || {
             let is_shared = self
                 .shared()
                 .is_some_and(|shared| shared.key_hash() == *key);
-            (is_shared || known.bearers.contains(key)).then_some(PeerIdentity::TokenHolder(*key))
+            (is_shared || sets.join_tokens.contains(key)).then_some(PeerIdentity::TokenHolder(*key))
         };
         // Checked last, because a removed node may have joined again.
-        let removed = || known.removed.get(key).copied().map(PeerIdentity::Removed);
+        let removed = || sets.removed.get(key).copied().map(PeerIdentity::Removed);
         member.or_else(bearer).or_else(removed)
     }
 }

@@ -14,15 +14,15 @@ fn token() -> DecodedJoinToken {
 }
 
 /// Encodes an arbitrary payload with a valid checksum.
-fn signed(payload: &[u8]) -> String {
-    let whole = [payload, &sum(payload)].concat();
+fn with_checksum(payload: &[u8]) -> String {
+    let whole = [payload, &checksum_of(payload)].concat();
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(whole))
 }
 
 fn payload(token: &DecodedJoinToken) -> Vec<u8> {
     let text = token.encode();
     let mut bytes = URL_SAFE_NO_PAD.decode(&text[PREFIX.len()..]).unwrap();
-    bytes.truncate(bytes.len() - SUM_BYTES);
+    bytes.truncate(bytes.len() - CHECKSUM_BYTES);
     bytes
 }
 
@@ -101,7 +101,7 @@ fn other_format_versions_are_reported() {
         (255, JoinTokenError::Newer(255)),
     ] {
         bytes[0] = version;
-        assert_eq!(DecodedJoinToken::decode(&signed(&bytes)), Err(why));
+        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(why));
     }
 }
 
@@ -120,14 +120,14 @@ fn fields_are_validated_even_if_the_checksum_matches() {
         let mut bytes = whole.clone();
         bytes[at] = value;
         assert_eq!(
-            DecodedJoinToken::decode(&signed(&bytes)),
+            DecodedJoinToken::decode(&with_checksum(&bytes)),
             Err(JoinTokenError::Damaged),
             "{at} {value}"
         );
     }
     let longer = [whole.as_slice(), &[0]].concat();
     assert_eq!(
-        DecodedJoinToken::decode(&signed(&longer)),
+        DecodedJoinToken::decode(&with_checksum(&longer)),
         Err(JoinTokenError::Damaged)
     );
     let mut unknown = token();
@@ -141,7 +141,7 @@ fn fields_are_validated_even_if_the_checksum_matches() {
 proptest! {
     #[test]
     fn arbitrary_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
-        if let Ok(token) = DecodedJoinToken::decode(&signed(&bytes)) {
+        if let Ok(token) = DecodedJoinToken::decode(&with_checksum(&bytes)) {
             prop_assert_eq!(payload(&token), bytes);
         }
     }

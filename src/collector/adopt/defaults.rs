@@ -1,8 +1,8 @@
 //! Undoes the changes that a collector makes when it reports its configuration.
 //!
-//! The report is the decoded configuration, encoded again. It has defaults filled in and `$$` unescaped, and some
-//! settings do not survive. A value is removed only if it is known to be the default: `0` or `""` may override a
-//! default.
+//! A collector reports its configuration by serializing the parsed form. Defaults are therefore filled in, `$$` is
+//! unescaped, and some settings are lost. A value is removed only if it is known to be the default, because even `0` or
+//! `""` may override a default.
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,7 @@ pub(super) static DEFAULTS: LazyLock<SettingValue> = LazyLock::new(|| {
     SettingValue::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
 });
 
-/// Removes the defaults from a reported configuration, and notes what cannot be restored.
+/// Removes the defaults from a reported configuration, and records the settings that cannot be restored.
 pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
     for kind in ComponentKind::ALL {
         for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
@@ -24,7 +24,7 @@ pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
             let hides_sizer = settings
                 .get(&["sending_queue", "sizer"])
                 .is_some_and(SettingValue::is_empty);
-            decode(settings);
+            rewrite_as_input(settings);
             let defaults = DEFAULTS.get(&[kind.section(), &name]);
             match defaults {
                 Some(defaults) => remove(settings, defaults),
@@ -58,7 +58,7 @@ pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
     if let Some(service) = root.map_mut(&[]).and_then(|root| root.get_mut("service"))
         && let Some(defaults) = DEFAULTS.get(&["service"])
     {
-        decode(service);
+        rewrite_as_input(service);
         remove(service, defaults);
     }
 }
@@ -74,19 +74,19 @@ fn lost_field(name: &str, settings: &SettingValue) -> Option<&'static str> {
     (name == "hostmetrics" && settings.get(&["scrapers"]).is_none()).then_some("scrapers")
 }
 
-/// Rewrites values that would mean something else as input. `grpc: null` is reported for a protocol that is off, but
-/// as input it turns the protocol on.
-fn decode(setting: &mut SettingValue) {
+/// Rewrites reported values that would have a different meaning in a configuration file. For example, a disabled
+/// protocol is reported as `grpc: null`, which would enable it.
+fn rewrite_as_input(setting: &mut SettingValue) {
     match setting {
         SettingValue::Null => {}
         SettingValue::Plain(text) | SettingValue::Quoted(text) => *text = text.replace('$', "$$"),
-        SettingValue::List(items) => items.iter_mut().for_each(decode),
+        SettingValue::List(items) => items.iter_mut().for_each(rewrite_as_input),
         SettingValue::Map(entries) => entries.retain(|key, value| {
             // Queues are usually on by default.
             if *value == SettingValue::Null && key == "sending_queue" {
                 *value = SettingValue::flag("enabled", false);
             }
-            decode(value);
+            rewrite_as_input(value);
             *value != SettingValue::Null && !(key == "sizer" && value.is_empty())
         }),
     }

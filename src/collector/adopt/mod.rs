@@ -1,6 +1,6 @@
-//! Makes a configuration from the effective configuration of an agent.
+//! Creates a configuration from the effective configuration of an agent.
 //!
-//! The input is redacted first, so the result has no secret that viewers could not read anyway.
+//! The input is redacted first, so the result reveals nothing that the viewer role cannot already read.
 
 mod defaults;
 mod setting;
@@ -19,7 +19,7 @@ use crate::view::redact::{self, REPLACEMENT};
 
 /// The file in which a collector reports its configuration as it was written.
 const RAW: &str = "raw";
-/// Maximum number of secrets, of warnings and of gaps.
+/// Maximum length of each list in an [`Adoption`]: secrets, warnings and gaps.
 const LISTED_MAX: usize = 256;
 
 /// The redacted labels that an agent reports.
@@ -44,7 +44,7 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
     let mut adoption = Adoption::default();
     let find = |name| files.iter().find(|file| file.name == name);
     let raw = find("").and(find(RAW));
-    for (at, file) in files.iter().enumerate() {
+    for (index, file) in files.iter().enumerate() {
         let source = match (file.name, raw) {
             (RAW, Some(_)) => continue,
             ("", Some(raw)) => raw,
@@ -63,10 +63,10 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
                 adoption.warnings.push(format!(
                     "the file {name:?} is not in the form that collectors report, so it is copied"
                 ));
-                adoption.replace_secrets(&text, &[&format!("file {}", at + 1)])
+                adoption.replace_secrets(&text, &[&format!("file {}", index + 1)])
             }
         };
-        adoption.files.push((at, text));
+        adoption.files.push((index, text));
     }
     if adoption.secrets.len() == LISTED_MAX {
         adoption

@@ -1,4 +1,4 @@
-//! An editable YAML tree that is written back with the same types.
+//! An editable YAML tree that preserves the type of each scalar when it is written back.
 //!
 //! Libraries for YAML 1.2 would drop the quotes of `"1_000"`, which the collector then reads as a number.
 
@@ -18,7 +18,7 @@ pub(super) type SettingEntries = BTreeMap<String, SettingValue>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SettingValue {
     Null,
-    /// A scalar that is written as it is.
+    /// A scalar that is written without quotes.
     Plain(String),
     /// A string that needs quotes.
     Quoted(String),

@@ -4,17 +4,17 @@ use super::RedactedLabels;
 use super::defaults::{self, DEFAULTS};
 use super::setting::{SettingEntries, SettingValue};
 
-/// The attributes that the OpAMP extension determines by itself.
+/// The attributes that the OpAMP extension detects automatically.
 const DETECTED: [&str; 7] = [
     "host.arch",
     "host.name",
     "os.description",
     "os.type",
-    INSTANCE,
+    INSTANCE_ID,
     "service.name",
     "service.version",
 ];
-const INSTANCE: &str = "service.instance.id";
+const INSTANCE_ID: &str = "service.instance.id";
 
 fn is_opamp(id: &str) -> bool {
     id.split('/').next() == Some("opamp")
@@ -39,7 +39,7 @@ pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     Some(extension)
 }
 
-/// Removes the telemetry settings that a supervisor adds again by itself.
+/// Removes the telemetry settings that a supervisor adds to every configuration.
 pub(super) fn remove_telemetry(
     root: &mut SettingValue,
     extension: &SettingValue,
@@ -53,7 +53,7 @@ pub(super) fn remove_telemetry(
             .is_some_and(|label| value.text() == Some(label));
         let is_custom_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
-        name == INSTANCE
+        name == INSTANCE_ID
             || is_label && !is_custom_name && (!are_labels_mixed || DETECTED.contains(&name))
     };
     if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
@@ -67,7 +67,7 @@ pub(super) fn remove_telemetry(
         });
         if let Some(SettingValue::List(attributes)) = resource.get_mut("attributes") {
             attributes.retain(|attribute| {
-                attribute.get(&["name"]).and_then(SettingValue::text) != Some(INSTANCE)
+                attribute.get(&["name"]).and_then(SettingValue::text) != Some(INSTANCE_ID)
             });
         }
     }
@@ -77,8 +77,8 @@ pub(super) fn remove_telemetry(
 }
 
 /// Turns the supervisor's list of attributes into plain entries. A supervisor merges plain entries with its own
-/// attributes, whereas a list replaces its attributes. A list that lacks the supervisor's attributes was such a
-/// replacement, and is kept.
+/// attributes, whereas a list replaces them. A list without the supervisor's attributes must come from the user's
+/// configuration, so it is kept.
 fn flatten(resource: &mut SettingEntries) {
     let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;

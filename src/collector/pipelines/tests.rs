@@ -46,12 +46,12 @@ fn complete_configurations_and_other_files_have_no_findings() {
     ] {
         assert!(rules(text).is_empty(), "{text}: {:?}", report(text));
     }
-    let whole = report(COMPLETE);
-    let second = &whole.pipelines[1];
+    let complete = report(COMPLETE);
+    let second = &complete.pipelines[1];
     assert_eq!((second.signal(), &*second.name), ("traces", "traces/2"));
-    assert_eq!(whole.pipelines[0].receivers, ["otlp", "hostmetrics/a"]);
-    assert_eq!(whole.connectors, ["forward"]);
-    assert_eq!(whole.extensions, ["health_check", "opamp"]);
+    assert_eq!(complete.pipelines[0].receivers, ["otlp", "hostmetrics/a"]);
+    assert_eq!(complete.connectors, ["forward"]);
+    assert_eq!(complete.extensions, ["health_check", "opamp"]);
 }
 
 #[test]

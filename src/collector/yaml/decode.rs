@@ -69,8 +69,8 @@ impl<'a> NodeDecoder<'a> {
             nodes: &nodes,
             is_root,
         };
-        let found = node.deserialize(document);
-        found.map_err(|error| (error, nodes.get()))
+        let summary = node.deserialize(document);
+        summary.map_err(|error| (error, nodes.get()))
     }
 
     fn inner(self) -> NodeDecoder<'a> {
@@ -89,13 +89,13 @@ impl<'a> NodeDecoder<'a> {
     }
 
     /// Accepts a scalar or a list, except at the root.
-    fn reject_at_root<E: Error>(self, found: NodeSummary) -> Result<NodeSummary, E> {
+    fn reject_at_root<E: Error>(self, summary: NodeSummary) -> Result<NodeSummary, E> {
         if self.is_root {
             return Err(E::custom(
                 "a collector's configuration is a map, such as `receivers:`",
             ));
         }
-        Ok(found)
+        Ok(summary)
     }
 }
 
@@ -174,8 +174,11 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
         let mut keys = HashSet::new();
         let mut has_values = false;
         loop {
-            let known = &keys;
-            let key = KeyDecoder { known, map: self };
+            let seen_keys = &keys;
+            let key = KeyDecoder {
+                seen_keys,
+                map: self,
+            };
             let Some(key) = entries.next_key_seed(key)? else {
                 break;
             };
@@ -195,14 +198,14 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
 
 /// Decodes a map key, which must be a unique scalar.
 struct KeyDecoder<'a> {
-    known: &'a HashSet<String>,
+    seen_keys: &'a HashSet<String>,
     map: NodeDecoder<'a>,
 }
 
 impl KeyDecoder<'_> {
     fn new_key<E: Error>(&self, key: String) -> Result<String, E> {
         self.map.count()?;
-        if self.known.contains(&key) {
+        if self.seen_keys.contains(&key) {
             return Err(E::custom(format_args!("the key {key:?} is defined twice")));
         }
         Ok(key)
@@ -268,8 +271,8 @@ impl<'de> Visitor<'de> for KeyDecoder<'_> {
 
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<String, A::Error> {
         let (IgnoredAny, key) = tagged.variant()?;
-        let (known, map) = (self.known, self.map.inner());
-        let key = key.newtype_variant_seed(KeyDecoder { known, map })?;
+        let (seen_keys, map) = (self.seen_keys, self.map.inner());
+        let key = key.newtype_variant_seed(KeyDecoder { seen_keys, map })?;
         self.reject_at_root(key)
     }
 }

@@ -46,7 +46,7 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     text::check_depth(&text)?;
     let text = text::translate(&text);
     let mut documents = yaml_serde::Deserializer::from_str(&text);
-    let found = match documents.next() {
+    let root = match documents.next() {
         Some(first) => NodeDecoder::read(first, true).map_err(|(error, _)| syntax_error(&error))?,
         None => NodeSummary::Null,
     };
@@ -57,7 +57,7 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     }
     Ok(YamlSummary {
         has_content: matches!(
-            found,
+            root,
             NodeSummary::Map {
                 has_values: true,
                 ..

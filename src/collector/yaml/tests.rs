@@ -37,8 +37,8 @@ fn empty_files_are_detected() {
         assert!(has_content(file), "{file:?}");
     }
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-        let wide: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(to_bytes).collect();
-        assert!(read(&wide).expect("UTF-16").has_content);
+        let utf16: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(to_bytes).collect();
+        assert!(read(&utf16).expect("UTF-16").has_content);
     }
 }
 
@@ -146,11 +146,11 @@ fn hostile_files_are_refused_early() {
         bomb += &format!("a{n}: &a{n} [{before}]\n");
     }
     assert!(read(bomb.as_bytes()).is_err());
-    let wide = format!(
+    let many_aliases = format!(
         "a: &a [{}]\nb: [{}]\n",
         "x,".repeat(9_000),
         "*a,".repeat(9_000)
     );
-    let error = read(wide.as_bytes()).expect_err("81 million nodes");
+    let error = read(many_aliases.as_bytes()).expect_err("81 million nodes");
     assert!(error.message.contains("too large"), "{error}");
 }

@@ -104,21 +104,22 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
     let mut copied = 0;
-    let mut before = ' ';
+    let mut previous = ' ';
     // The last non-blank character on the line.
     let mut last_non_blank = '\n';
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {
-        let is_inside_word = !before.is_whitespace() && !",[]{}\"'".contains(before);
+        let is_inside_word = !previous.is_whitespace() && !",[]{}\"'".contains(previous);
         let next = characters.peek().map(|(_, next)| *next);
-        let continues = !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
-        before = character;
+        let continues_scalar =
+            !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
+        previous = character;
         if character == '\n' || !character.is_whitespace() {
             last_non_blank = character;
         }
         let replacement = match character {
             ':' if is_inside_word && next.is_some_and(|next| ",?[]{}".contains(next)) => PLAIN,
-            '?' if is_inside_word || continues => '[',
+            '?' if is_inside_word || continues_scalar => '[',
             '\u{feff}' => PLAIN,
             _ => continue,
         };

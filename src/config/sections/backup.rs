@@ -65,7 +65,7 @@ impl BackupSection {
         (self.directory.is_some() || self.s3.bucket.is_some()).then(|| self.interval * 2)
     }
 
-    /// Returns the reason why the keys do not describe one destination.
+    /// Returns an error message if the destination is incomplete or ambiguous.
     pub(in crate::config) fn problem(&self) -> Option<&'static str> {
         let s3 = &self.s3;
         let required = [

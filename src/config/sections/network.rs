@@ -20,16 +20,16 @@ impl IpNetwork {
         match (self.address, address.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
                 let shift = 32 - u32::from(self.prefix_bits);
-                let host = u32::MAX
+                let host_mask = u32::MAX
                     .checked_shr(u32::from(self.prefix_bits))
                     .unwrap_or(0);
-                shift == 32 || (network.to_bits() & !host) == (address.to_bits() & !host)
+                shift == 32 || (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
             }
             (IpAddr::V6(network), IpAddr::V6(address)) => {
-                let host = u128::MAX
+                let host_mask = u128::MAX
                     .checked_shr(u32::from(self.prefix_bits))
                     .unwrap_or(0);
-                (network.to_bits() & !host) == (address.to_bits() & !host)
+                (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
             }
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
         }
@@ -40,20 +40,20 @@ impl FromStr for IpNetwork {
     type Err = NetworkError;
 
     fn from_str(text: &str) -> Result<Self, NetworkError> {
-        let wrong = || NetworkError(text.to_owned());
+        let invalid = || NetworkError(text.to_owned());
         let (address, bits) = match text.split_once('/') {
             Some((address, bits)) => (address, Some(bits)),
             None => (text, None),
         };
-        let address: IpAddr = address.parse().map_err(|_| wrong())?;
-        let widest: u8 = if address.is_ipv4() { 32 } else { 128 };
+        let address: IpAddr = address.parse().map_err(|_| invalid())?;
+        let bits_max: u8 = if address.is_ipv4() { 32 } else { 128 };
         let prefix_bits = match bits {
             Some(bits) => bits
                 .parse()
                 .ok()
-                .filter(|bits| *bits <= widest)
-                .ok_or_else(wrong)?,
-            None => widest,
+                .filter(|bits| *bits <= bits_max)
+                .ok_or_else(invalid)?,
+            None => bits_max,
         };
         Ok(Self {
             address,
@@ -74,19 +74,19 @@ mod tests {
 
     #[test]
     fn networks_hold_their_own_addresses_only() {
-        let holds = |network: &str, address: &str| {
+        let contains = |network: &str, address: &str| {
             let network: IpNetwork = network.parse().unwrap();
             network.contains(address.parse().unwrap())
         };
-        assert!(holds("10.0.0.0/8", "10.255.1.2"));
-        assert!(holds("10.0.0.0/8", "::ffff:10.1.1.1"));
-        assert!(!holds("10.0.0.0/8", "11.0.0.1"));
-        assert!(holds("0.0.0.0/0", "192.0.2.1"));
-        assert!(holds("192.0.2.7", "192.0.2.7"));
-        assert!(!holds("192.0.2.7", "192.0.2.8"));
-        assert!(holds("2001:db8::/32", "2001:db8:1::1"));
-        assert!(holds("::/0", "2001:db8::1"));
-        assert!(!holds("::/0", "192.0.2.1"));
+        assert!(contains("10.0.0.0/8", "10.255.1.2"));
+        assert!(contains("10.0.0.0/8", "::ffff:10.1.1.1"));
+        assert!(!contains("10.0.0.0/8", "11.0.0.1"));
+        assert!(contains("0.0.0.0/0", "192.0.2.1"));
+        assert!(contains("192.0.2.7", "192.0.2.7"));
+        assert!(!contains("192.0.2.7", "192.0.2.8"));
+        assert!(contains("2001:db8::/32", "2001:db8:1::1"));
+        assert!(contains("::/0", "2001:db8::1"));
+        assert!(!contains("::/0", "192.0.2.1"));
     }
 
     #[test]

@@ -175,7 +175,7 @@ pub(super) const LOG: &[ConfigKey] = &[
 /// Validates and normalizes a log filter. Rejects a bare word that is not a level, because it would
 /// be read as a module name and silence all other modules.
 fn log_directives(text: &str) -> Result<String, String> {
-    let refused = || {
+    let invalid = || {
         format!(
             "expected error, warn, info, debug or trace, or directives such as info,ampora::api=debug; found `{text}`"
         )
@@ -183,7 +183,7 @@ fn log_directives(text: &str) -> Result<String, String> {
     // A span directive may itself contain commas.
     if text.contains('[') {
         let is_valid = EnvFilter::builder().parse(text).is_ok();
-        return is_valid.then(|| text.to_owned()).ok_or_else(refused);
+        return is_valid.then(|| text.to_owned()).ok_or_else(invalid);
     }
     let directive = |part: &str| {
         let (target, level) = match part.rsplit_once('=') {
@@ -202,7 +202,7 @@ fn log_directives(text: &str) -> Result<String, String> {
         }
     };
     let parts: Option<Vec<String>> = text.split(',').map(directive).collect();
-    parts.map(|parts| parts.join(",")).ok_or_else(refused)
+    parts.map(|parts| parts.join(",")).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn log_filter_accepts_only_levels_and_directives() {
-        for (text, means) in [
+        for (text, expected) in [
             ("warning", "warn"),
             ("WARN", "warn"),
             ("Info", "info"),
@@ -220,7 +220,7 @@ mod tests {
             ("off", "off"),
             ("[request{path=a}]=debug", "[request{path=a}]=debug"),
         ] {
-            assert_eq!(log_directives(text).as_deref(), Ok(means), "{text}");
+            assert_eq!(log_directives(text).as_deref(), Ok(expected), "{text}");
         }
         for bad in [
             "wran",

@@ -1,6 +1,6 @@
 //! A bucket of an S3-compatible store as the destination of backups.
 //!
-//! Requests carry their signature in the URL, so errors never include it.
+//! Requests carry their signature in the URL, so errors must never include the URL.
 
 use std::time::Duration;
 
@@ -22,10 +22,10 @@ use crate::config::S3Section;
 /// The time limit of a request without a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The lowest upload rate, by which the time limit is extended.
+/// The lowest expected upload rate. An upload gets enough additional time to finish at this rate.
 const BYTES_PER_SECOND_MIN: u64 = 256 * 1024;
 
-/// The time for which a signature is valid. It covers the difference between the clocks.
+/// The time for which a signature is valid. It allows for clock skew between this node and the store.
 const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 
 /// The size of the pieces in which a backup is sent.
@@ -104,7 +104,7 @@ impl Destination for Bucket<'_> {
         sent.with_context(|| format!("cannot upload to {}", self.bucket.base_url()))
     }
 
-    /// Returns the first page. It has the oldest 1 000 names, which is more than `backup.keep` allows.
+    /// Lists only the first page. It holds the oldest 1 000 names, which is more than the maximum of `backup.keep`.
     async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
         let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
         action.with_prefix(self.key(prefix));
@@ -138,7 +138,7 @@ async fn send(request: RequestBuilder) -> anyhow::Result<String> {
     let body =
         body.map_err(|_| anyhow!("the response with {status} is incomplete or too large"))?;
     let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-    // The rest of an error document can repeat the signature.
+    // Report only the error code, because the rest of an error document can contain the signature.
     let code = text
         .split_once("<Code>")
         .and_then(|(_, rest)| rest.split('<').next());

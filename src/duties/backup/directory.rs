@@ -1,4 +1,6 @@
-//! A directory as the destination of backups. It is never created, because a missing one may be a missing mount.
+//! A directory as the destination of backups.
+//!
+//! The directory is never created, because its absence may mean that a volume is not mounted.
 
 use std::path::Path;
 
@@ -7,7 +9,7 @@ use tokio::fs::{self, File};
 
 use super::{Destination, PreparedBackup};
 
-/// The end of the name of a file that is being written.
+/// The name suffix of a file that is still being written.
 const PARTIAL: &str = ".partial";
 
 pub(super) struct Directory<'a>(pub(super) &'a Path);

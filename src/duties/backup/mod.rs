@@ -1,7 +1,7 @@
 //! The `backup` duty: stores a verified backup at every interval, and deletes the oldest ones.
 //!
 //! The log records each backup, so a new holder of the lease continues the schedule. Old backups are deleted only
-//! after that entry is committed, which proves that a new one exists and that the lease was still held.
+//! after that entry is committed, which proves that a new backup exists and that the lease was still held.
 
 mod bucket;
 mod directory;
@@ -36,7 +36,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
-/// The end of the name of every backup.
+/// The name suffix of every backup.
 const SUFFIX: &str = ".backup";
 
 /// The settings and the data that the duty needs.
@@ -50,7 +50,7 @@ pub struct BackupDuty {
     pub rows: Arc<dyn RowStore>,
 }
 
-/// A verified backup in a file without a name, positioned at its start.
+/// A verified backup in an anonymous temporary file, positioned at its start.
 struct PreparedBackup {
     file: File,
     bytes: u64,
@@ -94,7 +94,7 @@ impl BackupDuty {
         }
     }
 
-    /// Makes one attempt. `unrecorded` is the name of a failed attempt, which may have reached the destination.
+    /// Makes one attempt. `unrecorded` names the backup of a failed attempt, which may have been stored anyway.
     async fn run(
         self: &Arc<Self>,
         lease: &LeaseGuard,
@@ -160,7 +160,7 @@ impl BackupDuty {
             .context("it is stored, but older ones were not deleted")
     }
 
-    /// Writes a backup and reads it again. Gives up before the log runs out of space.
+    /// Writes a backup and verifies it by reading it back. Fails before the disk becomes too full for the log.
     fn prepare(&self, fleet: &Fleet, header: &Header) -> anyhow::Result<PreparedBackup> {
         let mut file = tempfile::tempfile_in(&self.data_dir)?;
         let (disk, mut sha256) = (Disk::new(&self.data_dir, None), Sha256::new());

@@ -15,7 +15,7 @@ use crate::duties::leases::LeaseGuard;
 /// change to any of them.
 const PLAN_INTERVAL_MS: u64 = 500;
 
-/// The open bulk actions. If another node takes the duty over, only the delays restart.
+/// The open bulk actions. If another node takes over the duty, it loses only the timers, which restart.
 #[derive(Debug, Default)]
 pub(super) struct BulkActions(BTreeMap<DispatchId, Timing>);
 
@@ -65,7 +65,7 @@ impl Timing {
     }
 }
 
-/// Proposes the entries of a step. If one fails, the next plan starts from what was applied.
+/// Proposes the entries of a step. If one fails, the next plan continues from the applied entries.
 async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: BulkStep) {
     let dispatch = record.id;
     if let Some(DispatchMove::Stop { reason, unhealthy }) = plan.moves.first() {

@@ -39,7 +39,7 @@ fn state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -> Option<
     Some(delivery.state.clone())
 }
 
-fn perform_on(server: &Arc<AgentServer>, tasks: &Tasks) {
+fn spawn_duty(server: &Arc<AgentServer>, tasks: &Tasks) {
     tasks.spawn(leases::hold(
         server.clone(),
         leases::DELIVERIES,
@@ -54,7 +54,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        perform_on(nodes.node(1), &tasks);
+        spawn_duty(nodes.node(1), &tasks);
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         client.heartbeat().await;
@@ -67,7 +67,11 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| current_state() == Some(unknown.clone())).await;
         nodes.reconnect(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
+        let agent = nodes
+            .node(2)
+            .registry
+            .get(client.uid)
+            .expect("a local agent");
         until(|| agent.fence().is_some()).await;
         let pushed = agent.next_push(client.source.connection(), 0);
         assert!(pushed.is_none_or(|push| push.message.command.is_none()));
@@ -85,7 +89,11 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
+        let agent = nodes
+            .node(2)
+            .registry
+            .get(client.uid)
+            .expect("a local agent");
         let mut push = None;
         until(|| {
             push = agent.next_push(client.source.connection(), 0);
@@ -112,7 +120,11 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
         let current_state = || state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
+        let agent = nodes
+            .node(2)
+            .registry
+            .get(client.uid)
+            .expect("a local agent");
         transitions::leave(
             nodes.node(2),
             &agent,
@@ -132,7 +144,11 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 /// Dispatches a restart to an agent on node 1 and waits until it is written.
 async fn dispatch_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let dispatch = restart(nodes, Target::Agent(client.uid)).await;
-    let agent = nodes.node(1).registry.get(client.uid).expect("is served");
+    let agent = nodes
+        .node(1)
+        .registry
+        .get(client.uid)
+        .expect("a local agent");
     let mut push = None;
     until(|| {
         push = agent.next_push(client.source.connection(), nodes.node(1).clock.boot_ms());
@@ -180,7 +196,7 @@ fn unconfirmed_restart_explains_the_cause() {
                     .await;
                 }
                 2 => {
-                    let agent = server.registry.get(client.uid).expect("is served");
+                    let agent = server.registry.get(client.uid).expect("a local agent");
                     transitions::leave(
                         server,
                         &agent,
@@ -214,7 +230,7 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        perform_on(nodes.node(1), &tasks);
+        spawn_duty(nodes.node(1), &tasks);
         let mut clients = Vec::new();
         for (number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
             let mut client = TestAgent::new(nodes.node(number), u128::from(uid), 10 + uid);

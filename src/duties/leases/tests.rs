@@ -11,22 +11,27 @@ use crate::agents::testing::{TTL, TestNodes, run, until};
 use crate::tasks::Tasks;
 
 /// Longer than a lease lives without renewals.
-const DELAY: Duration = Duration::from_secs(5);
+const LOCK_DELAY: Duration = Duration::from_secs(5);
 
 /// The successive holders of the lease, and the number of duties that ended.
 #[derive(Default)]
 struct Holders {
-    by: Mutex<Vec<(u64, LeaseGuard)>>,
+    guards: Mutex<Vec<(u64, LeaseGuard)>>,
     ended: AtomicU64,
 }
 
 impl Holders {
     fn nodes(&self) -> Vec<u64> {
-        self.by.lock().iter().map(|(node, _)| *node).collect()
+        self.guards.lock().iter().map(|(node, _)| *node).collect()
     }
 
     fn last(&self) -> LeaseGuard {
-        self.by.lock().last().expect("held").1.clone()
+        self.guards
+            .lock()
+            .last()
+            .expect("a holder exists")
+            .1
+            .clone()
     }
 }
 
@@ -36,10 +41,10 @@ fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks
     tasks.spawn(hold(
         server.clone(),
         "test",
-        DELAY,
+        LOCK_DELAY,
         tasks.stopping(),
         move |lease| {
-            holders.by.lock().push((node, lease));
+            holders.guards.lock().push((node, lease));
             let holders = holders.clone();
             async move {
                 let _ended = CountOnDrop(&holders.ended);
@@ -83,7 +88,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let view = nodes.consensus.view();
         let liveness = view.fleet.liveness(NodeId(2)).expect("a lease");
         let died_ms = liveness.lost_ms.expect("the node is dead");
-        let delay_ms = u64::try_from(DELAY.as_millis()).expect("fits");
+        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("fits");
         while holders.nodes() == [2] {
             // Slow down near the end of the delay, because the takeover runs in real time.
             let is_due = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;

@@ -25,7 +25,7 @@ pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Ex
     loop {
         tick.tick().await;
         while let Some((first, count)) =
-            due(&lease.server().consensus, retention_ms, &exported).await
+            next_expired(&lease.server().consensus, retention_ms, &exported).await
         {
             let step = Proposal::TrimAudit { first, count };
             if let Err(error) = lease.propose(step).await {
@@ -40,7 +40,7 @@ pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Ex
 }
 
 /// Returns the first sequence number and the count of the next records to remove.
-async fn due(
+async fn next_expired(
     consensus: &Consensus,
     retention_ms: u64,
     exported: &ExportProgress,

@@ -33,14 +33,14 @@ impl ExportProgress {
         Self(is_configured.then(Arc::default))
     }
 
-    /// Whether an audit record may be deleted.
+    /// Returns whether an audit record may be deleted.
     pub fn has_audit(&self, seq: u64) -> bool {
         self.0
             .as_ref()
             .is_none_or(|cursors| seq <= cursors.audit.load(Ordering::Relaxed))
     }
 
-    /// Whether the deliveries of a finished dispatch may be deleted.
+    /// Returns whether the deliveries of a finished dispatch may be deleted.
     pub fn has_dispatch(&self, id: DispatchId) -> bool {
         self.0
             .as_ref()

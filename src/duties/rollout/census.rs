@@ -24,9 +24,9 @@ const STRIDE: usize = 1024;
 pub struct Census {
     /// Members that are connected, or that disconnected after receiving the version, by placement.
     pub members: Vec<RolloutMember>,
-    /// How many of them are connected.
+    /// The number of connected members.
     pub connected: u32,
-    /// Connected members that are unhealthy since they were sent the version.
+    /// Connected members that became unhealthy after they were sent the version.
     pub unhealthy: Vec<(InstanceUid, UnhealthyPeriod)>,
     /// Members that failed with this version in an earlier rollout, with their placements.
     pub stale: Vec<(u64, InstanceUid)>,
@@ -143,7 +143,8 @@ fn member_progress(
     let has_failed = candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
         || record.config.failed_hash == Some(hash);
     let stage = open.stage_of(record);
-    // Bad health from before a resumption no longer counts toward the gate, but it is not a confirmation.
+    // An agent that became unhealthy before the rollout was resumed no longer counts toward the gate, but it does not
+    // confirm the version either.
     let opened = stage.and_then(|stage| open.stages.get(stage));
     let broke_before_resume = opened
         .zip(record.health.as_ref())
@@ -242,8 +243,8 @@ fn unhealthy_period(
     })
 }
 
-/// Whether an agent became unhealthy between the opening of its stage and its own offer. It neither counts
-/// toward the gate nor confirms the stage.
+/// Returns whether an agent became unhealthy after its stage opened but before it was offered the version. Such an
+/// agent neither counts toward the gate nor confirms the stage.
 fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
     let health = record.health.as_ref();
     health

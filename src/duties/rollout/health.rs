@@ -63,12 +63,12 @@ mod tests {
             fence: Fence(fence),
         };
         let mut watch = HealthWatch::default();
-        let all = [
+        let initial = [
             (uid(1), period(5, 1)),
             (uid(2), period(5, 2)),
             (uid(3), period(5, 3)),
         ];
-        assert_eq!(watch.observe(&all, 30, 100), (vec![], Some(130)));
+        assert_eq!(watch.observe(&initial, 30, 100), (vec![], Some(130)));
         // The second agent reconnected, and the third was briefly healthy.
         let later = [
             (uid(1), period(5, 1)),

@@ -59,12 +59,12 @@ struct GroupWatch {
     /// The rollout's revision, and the time at which its batch became complete.
     complete: Option<(u64, u64)>,
     health: HealthWatch,
-    /// The candidate version, and the most members that were connected during its rollout.
+    /// The candidate version, and the highest number of members that were connected during its rollout.
     peak: Option<(ConfigHash, u32)>,
 }
 
 impl GroupWatch {
-    /// Plans a step of slow start, and remembers since when the batch of this revision has been complete.
+    /// Plans a step of slow start, and records the time at which the batch of this revision became complete.
     fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
         let complete = self
             .complete

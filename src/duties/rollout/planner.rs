@@ -1,6 +1,6 @@
 //! Plans the next step of a rollout, as a pure function of the members' status and time.
 //!
-//! An operator's plan names its batches, as stages. Without a plan, this module chooses the batches.
+//! If an operator supplied a plan, its stages are the batches. Otherwise this module chooses the batches.
 //!
 //! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
 //! When a batch is complete, the number of covered agents grows by the share of the batch that
@@ -100,8 +100,8 @@ struct BatchCounts {
     added: usize,
     /// Agents added by this batch, except those that have not polled.
     added_reached: usize,
-    /// Agents evaluated: the batch, padded to ten with preceding agents, except those that have not
-    /// polled.
+    /// The number of agents evaluated. The batch is padded to ten with preceding agents, and agents that have not
+    /// polled are left out.
     evaluated: usize,
     confirmed: usize,
     waiting: usize,
@@ -125,7 +125,7 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         let agents = members.iter().map(|member| member.uid).collect();
         Decision::Move(RolloutMove::FirstBatch(agents))
     };
-    // A batch that has grown in search of a live agent shrinks again when it has found one.
+    // The batch grows while none of its agents has polled. Shrink it again as soon as one has.
     let (reached, unreached): (Vec<RolloutMember>, Vec<_>) = batch
         .iter()
         .partition(|member| member.status != MemberStatus::NotPolled);

@@ -23,7 +23,7 @@ const PROGRESS_INTERVAL_MS: u64 = 1_000;
 pub struct ProgressCounts {
     /// Members that are connected, or were sent the version.
     pub agents: u32,
-    /// Those that are connected.
+    /// Members that are connected.
     pub connected: u32,
     /// Members that run the version.
     pub confirmed: u32,
@@ -97,7 +97,7 @@ fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
         .zip(&census.staged.stages)
         .map(|(noted, observed)| StageNote {
             counts: observed.tally.counts(noted.counts, open.state),
-            // A gate that has fired keeps its reading.
+            // Once a gate has fired, keep the count that was recorded.
             disconnected: open
                 .gate
                 .map_or(observed.disconnected, |_| noted.disconnected),
@@ -150,7 +150,7 @@ fn waiting_for(
     }
 }
 
-/// When the version of an open rollout settled in its group.
+/// Returns the fleet time at which the version of an open rollout settled in its group.
 fn settled_ms(fleet: &Fleet, open: &RolloutRecord) -> Option<u64> {
     let candidate = fleet.rollout(&open.group)?.candidate.as_ref();
     let candidate = candidate.filter(|candidate| candidate.hash == open.to.hash);
@@ -168,7 +168,7 @@ pub async fn propose_progress(
     now_ms: u64,
 ) -> Option<u64> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let (mut notes, mut wake) = (Vec::new(), None::<u64>);
+    let (mut notes, mut wake_ms) = (Vec::new(), None::<u64>);
     for open in fleet.open_rollouts() {
         let Some(census) = groups.get(&open.group) else {
             continue;
@@ -176,7 +176,7 @@ pub async fn propose_progress(
         let settled_ms = settled_ms(fleet, open);
         let waiting_for = waiting_for(open, census.tally, settled_ms, (timeout_ms, now_ms));
         if let WaitingFor::Time(until_ms) = waiting_for {
-            wake = Some(wake.map_or(until_ms, |wake| wake.min(until_ms)));
+            wake_ms = Some(wake_ms.map_or(until_ms, |wake_ms| wake_ms.min(until_ms)));
         }
         let counts = census.tally.counts(open.counts, open.state);
         let stages = stage_notes(open, census);
@@ -192,11 +192,11 @@ pub async fn propose_progress(
         }
     }
     if notes.is_empty() {
-        return wake;
+        return wake_ms;
     }
     let due_ms = noted_ms.saturating_add(PROGRESS_INTERVAL_MS);
     if now_ms < due_ms {
-        return Some(wake.map_or(due_ms, |wake| wake.min(due_ms)));
+        return Some(wake_ms.map_or(due_ms, |wake_ms| wake_ms.min(due_ms)));
     }
     *noted_ms = now_ms;
     let has_more = notes.len() > ROLLOUT_NOTES_MAX;
@@ -205,7 +205,7 @@ pub async fn propose_progress(
     notes.truncate(ROLLOUT_NOTES_MAX);
     let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
     let retry_ms = (has_more || !is_done).then_some(now_ms + RETRY_MS);
-    [wake, retry_ms].into_iter().flatten().min()
+    [wake_ms, retry_ms].into_iter().flatten().min()
 }
 
 #[cfg(test)]

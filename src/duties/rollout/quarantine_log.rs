@@ -9,7 +9,7 @@ use ampora_raft::records::Quarantined;
 
 use crate::view::redact;
 
-/// When the duty starts, older quarantines are assumed to have been reported by the previous holder.
+/// When the duty starts, it assumes that the previous holder has reported all quarantines older than this.
 const RECENT_MS: u64 = 60_000;
 
 /// The quarantines already seen. Bounded by the quarantines in the fleet.

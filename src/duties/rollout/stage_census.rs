@@ -35,7 +35,7 @@ pub(super) struct StageTally {
     pub(super) newly_unhealthy: u32,
     /// Members that lost their connection after they were sent the version.
     pub(super) lost: u32,
-    /// Lost members that have stayed away.
+    /// Lost members that have not reconnected in time.
     pub(super) disconnected: u32,
 }
 

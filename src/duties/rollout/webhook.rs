@@ -1,6 +1,7 @@
 //! Posts each new quarantine to `rollout.webhook_url`, on the node that runs the rollout duty.
 //!
-//! Deliveries are not replicated. A change of the lease holder can repeat a delivery, or end its retries.
+//! Pending notifications are not replicated. If the lease holder changes, a notification may be repeated, or its
+//! retries may end early.
 
 use std::time::Duration;
 

@@ -75,7 +75,7 @@ fn connection_events_include_transport_reason_and_fence() {
 
 #[test]
 fn a_health_tree_has_times_and_components_and_no_secret() {
-    let below = wire::ComponentHealth {
+    let component = wire::ComponentHealth {
         status: "StatusOK".to_owned(),
         healthy: true,
         ..Default::default()
@@ -83,7 +83,7 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
     let tree = wire::ComponentHealth {
         last_error: "cannot reach https://me:hunter2@example.com/".to_owned(),
         start_time_unix_nano: 1_700_000_000_123_000_000,
-        component_health_map: [("pipeline:traces".to_owned(), below)].into(),
+        component_health_map: [("pipeline:traces".to_owned(), component)].into(),
         ..Default::default()
     };
     let (body, _) = event_json(AgentEvent::Health(encoded(&tree)));
@@ -93,7 +93,7 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
     assert!(body.get("truncated").is_none());
 }
 
-/// A supervisor may send a megabyte of its collector's log, the reason last.
+/// A supervisor may send a megabyte of its collector's log, with the cause at the end.
 #[test]
 fn a_long_error_keeps_both_ends() {
     let log = "info\t\u{1b}[0m nothing to see\n".repeat(40_000);
@@ -119,14 +119,16 @@ fn a_long_error_keeps_both_ends() {
 
 #[test]
 fn oversized_health_tree_drops_components_and_is_marked_truncated() {
-    let below = wire::ComponentHealth {
+    let component = wire::ComponentHealth {
         status: "x".repeat(1_000),
         ..Default::default()
     };
     let tree = wire::ComponentHealth {
         healthy: true,
         status: "StatusOK".to_owned(),
-        component_health_map: (0..100).map(|n| (n.to_string(), below.clone())).collect(),
+        component_health_map: (0..100)
+            .map(|n| (n.to_string(), component.clone()))
+            .collect(),
         ..Default::default()
     };
     let (body, _) = event_json(AgentEvent::Health(encoded(&tree)));
@@ -187,12 +189,12 @@ fn events_use_the_field_names_of_the_rest_api() {
         packages: [("collector".to_owned(), package)].into(),
         ..Default::default()
     })));
-    let shown = &body["packages"][0];
+    let stored = &body["packages"][0];
     assert_eq!(
-        (&shown["name"], &shown["version"]),
+        (&stored["name"], &stored["version"]),
         (&"collector".into(), &"2".into())
     );
-    assert_eq!(shown["status"], "install_failed");
+    assert_eq!(stored["status"], "install_failed");
     assert!(!body.to_string().contains("abcdef"), "{body}");
 }
 

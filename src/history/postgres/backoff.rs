@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 
 /// The delay after the first failure.
-const FIRST: Duration = Duration::from_millis(500);
+const FIRST_DELAY: Duration = Duration::from_millis(500);
 
 /// The maximum delay, which bounds the time to notice a recovery.
-const LONGEST: Duration = Duration::from_secs(15);
+const DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// The state of an exponential backoff.
 #[derive(Debug)]
@@ -20,21 +20,21 @@ pub(crate) struct Backoff {
 impl Backoff {
     pub(crate) fn new() -> Self {
         Self {
-            next: FIRST,
+            next: FIRST_DELAY,
             entropy: Entropy::system(),
         }
     }
 
     /// Resets the delay after a success.
     pub(crate) fn reset(&mut self) {
-        self.next = FIRST;
+        self.next = FIRST_DELAY;
     }
 
     /// Returns 50 to 100% of the current delay, then doubles it.
     pub(crate) fn next_delay(&mut self) -> Duration {
-        let [drawn]: [u8; 1] = self.entropy.bytes();
-        let backoff = self.next.mul_f64(0.5 + f64::from(drawn) / 512.0);
-        self.next = (self.next * 2).min(LONGEST);
+        let [jitter]: [u8; 1] = self.entropy.bytes();
+        let backoff = self.next.mul_f64(0.5 + f64::from(jitter) / 512.0);
+        self.next = (self.next * 2).min(DELAY_MAX);
         backoff
     }
 }
@@ -46,17 +46,17 @@ mod tests {
     #[test]
     fn delay_grows_to_the_maximum_and_resets() {
         let mut backoff = Backoff::new();
-        let mut bound = FIRST;
+        let mut bound = FIRST_DELAY;
         for _ in 0..20 {
             let delay = backoff.next_delay();
             assert!(
                 delay >= bound / 2 && delay <= bound,
                 "{delay:?} of {bound:?}"
             );
-            bound = (bound * 2).min(LONGEST);
+            bound = (bound * 2).min(DELAY_MAX);
         }
-        assert_eq!(bound, LONGEST);
+        assert_eq!(bound, DELAY_MAX);
         backoff.reset();
-        assert!(backoff.next_delay() <= FIRST);
+        assert!(backoff.next_delay() <= FIRST_DELAY);
     }
 }

@@ -97,8 +97,8 @@ impl PostgresChecks {
             self.last_ms = Some(now_ms);
         }
         let lineage = export.consensus.view().fleet.meta().lineage;
-        if let Some((known, number)) = self.lineage
-            && known == lineage
+        if let Some((cached_lineage, number)) = self.lineage
+            && cached_lineage == lineage
         {
             return Ok(number);
         }
@@ -144,7 +144,7 @@ async fn work(mut export: ExportContext) {
             }
         }
     }
-    // A node that is being replaced has no next start.
+    // Export the rest now, because a node that is being replaced never starts again.
     exporter.settle();
     if let Err(error) = run(&export, &mut exporter, &mut checks).await {
         tracing::warn!(

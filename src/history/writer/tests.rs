@@ -23,7 +23,7 @@ struct MemorySink {
     flushes: Mutex<Vec<usize>>,
     full: AtomicBool,
     /// The number of events after which appends fail.
-    takes: Option<usize>,
+    fails_after: Option<usize>,
     /// Flushes wait until this is unlocked.
     slow: Mutex<()>,
     /// The size limit in events. `held` has the current and the peak count.
@@ -36,7 +36,9 @@ impl EventSink for MemorySink {
         if self.full.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
-        let left = self.takes.map(|takes| takes - self.appended.lock().len());
+        let left = self
+            .fails_after
+            .map(|fails_after| fails_after - self.appended.lock().len());
         let accepted = events.len().min(left.unwrap_or(usize::MAX));
         self.appended.lock().extend_from_slice(&events[..accepted]);
         self.documents.lock().extend_from_slice(documents);
@@ -90,19 +92,20 @@ fn pending(number: u64) -> PendingEvent {
     }
 }
 
-fn started() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
+fn start_writer() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
     let (queue, memory) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
-    let flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("starts");
+    let flushed =
+        start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("the writer starts");
     (queue, memory, flushed)
 }
 
-async fn until(flushed: &mut FlushWatch, number: u64) {
+async fn wait_for_flush(flushed: &mut FlushWatch, number: u64) {
     let waited = tokio::time::timeout(TIMEOUT, async {
         while flushed.number() < number {
             assert!(flushed.more().await);
         }
     });
-    waited.await.expect("it is flushed");
+    waited.await.expect("the events are flushed in time");
 }
 
 #[tokio::test]
@@ -114,42 +117,43 @@ async fn full_spool_is_trimmed_before_the_next_append() {
             ..MemorySink::default()
         }),
     );
-    let mut flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("starts");
+    let mut flushed =
+        start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("the writer starts");
     let slow = memory.slow.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
     drop(slow);
-    until(&mut flushed, 5_000).await;
-    let most = memory.held.lock().1;
-    assert!(most <= 10 + GROUP_EVENTS, "{most} events at once");
+    wait_for_flush(&mut flushed, 5_000).await;
+    let peak = memory.held.lock().1;
+    assert!(peak <= 10 + GROUP_EVENTS, "{peak} events at once");
 }
 
 #[tokio::test]
 async fn events_are_written_in_order_and_share_flushes() {
-    let (queue, memory, mut flushed) = started();
+    let (queue, memory, mut flushed) = start_writer();
     let held = memory.slow.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
     drop(held);
-    until(&mut flushed, 5_000).await;
-    let at: Vec<_> = memory
+    wait_for_flush(&mut flushed, 5_000).await;
+    let times: Vec<_> = memory
         .appended
         .lock()
         .iter()
         .map(|event| event.at_ms)
         .collect();
-    assert_eq!(at, (1..=5_000).collect::<Vec<_>>());
+    assert_eq!(times, (1..=5_000).collect::<Vec<_>>());
     let flushes = memory.flushes.lock().len();
     assert!(flushes <= 6, "{flushes} flushes");
 }
 
 #[tokio::test]
 async fn writer_recovers_after_a_full_disk() {
-    let (queue, memory, mut flushed) = started();
+    let (queue, memory, mut flushed) = start_writer();
     queue.push(pending(1));
-    until(&mut flushed, 1).await;
+    wait_for_flush(&mut flushed, 1).await;
     memory.full.store(true, Ordering::Relaxed);
     queue.push(pending(2));
     let tried = tokio::time::timeout(TIMEOUT, async {
@@ -157,60 +161,63 @@ async fn writer_recovers_after_a_full_disk() {
             tokio::task::yield_now().await;
         }
     });
-    tried.await.expect("it was taken");
+    tried.await.expect("the writer takes the event");
     queue.push(pending(3));
     memory.full.store(false, Ordering::Relaxed);
     queue.push(pending(4));
-    until(&mut flushed, 2).await;
+    wait_for_flush(&mut flushed, 2).await;
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.written())
         .await
-        .expect("it ends");
-    let at: Vec<_> = memory
+        .expect("the writer stops");
+    let times: Vec<_> = memory
         .appended
         .lock()
         .iter()
         .map(|event| event.at_ms)
         .collect();
-    assert_eq!((at[0], *at.last().expect("some")), (1, 4));
+    assert_eq!(
+        (times[0], *times.last().expect("an event was written")),
+        (1, 4)
+    );
 }
 
 #[tokio::test]
 async fn queued_events_are_flushed_on_shutdown() {
-    let (queue, memory, _flushed) = started();
+    let (queue, memory, _flushed) = start_writer();
     for number in 1..=2_500 {
         queue.push(pending(number));
     }
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.written())
         .await
-        .expect("it ends");
+        .expect("the writer stops");
     assert_eq!(memory.flushes.lock().last(), Some(&2_500));
 }
 
 #[test]
 fn each_event_is_counted_as_written_or_as_dropped() {
     let memory = Arc::new(MemorySink {
-        takes: Some(7),
+        fails_after: Some(7),
         ..MemorySink::default()
     });
     let (mut writer, flushed) =
         HistoryWriter::new(HistoryQueue::new(), memory, Arc::new(SystemClock));
     let recorder = PrometheusBuilder::new().build_recorder();
-    let shown = recorder.handle();
+    let metrics_handle = recorder.handle();
     metrics::with_local_recorder(&recorder, || {
         for first in [1, 6, 11] {
             let events: Vec<_> = (first..first + 5).map(pending).collect();
             writer.write(&events);
         }
     });
-    let shown = shown.render();
+    let rendered = metrics_handle.render();
     assert!(
-        shown.contains("ampora_history_written_total 7\n"),
-        "{shown}"
+        rendered.contains("ampora_history_written_total 7\n"),
+        "{rendered}"
     );
     let dropped = "ampora_history_dropped_total{reason=\"spool_failed\"} 8\n";
-    assert!(shown.contains(dropped), "{shown}");
+    assert!(rendered.contains(dropped), "{rendered}");
     assert_eq!(flushed.number(), 7);
 }
 
@@ -227,19 +234,19 @@ fn shared_document_is_appended_once() {
         },
         ..pending(at_ms)
     }));
-    let named: Vec<_> = memory
+    let references: Vec<_> = memory
         .appended
         .lock()
         .iter()
         .map(|event| event.document)
         .collect();
     let [one, two] = [1, 2].map(|byte| BodyHash([byte; 32]));
-    assert_eq!(named, [Some(one), Some(two), Some(one)]);
+    assert_eq!(references, [Some(one), Some(two), Some(one)]);
     let documents: Vec<_> = memory
         .documents
         .lock()
         .iter()
-        .map(|known| known.hash)
+        .map(|document| document.hash)
         .collect();
     assert_eq!(documents, [one, two]);
 }

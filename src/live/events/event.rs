@@ -66,13 +66,13 @@ pub(super) enum Payload {
 }
 
 impl LiveEvent {
-    /// An event whose object every role may see.
+    /// Creates an event whose object is visible to every role.
     pub(crate) fn new(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Self {
         let text = encode(kind, at_ms, object);
         Self::encoded(kind, [Arc::clone(&text), text], None)
     }
 
-    /// An event whose object depends on the role of the subscriber.
+    /// Creates an event whose object depends on the role of the subscriber.
     pub(crate) fn by_role<T: Serialize>(
         kind: LiveKind,
         at_ms: u64,
@@ -82,7 +82,7 @@ impl LiveEvent {
         Self::encoded(kind, texts, None)
     }
 
-    /// The change of a delivery.
+    /// Creates the event for a changed delivery.
     pub(crate) fn delivery(dispatch: DispatchId, at_ms: u64, object: &impl Serialize) -> Self {
         let kind = LiveKind::DeliveryChanged;
         let text = encode(kind, at_ms, object);
@@ -104,7 +104,7 @@ impl LiveEvent {
         }
     }
 
-    /// An estimate of the memory that the event holds.
+    /// Estimates the memory that the event holds.
     pub(super) fn bytes(&self) -> usize {
         match &self.payload {
             Payload::Agent(_) => AGENT_EVENT_BYTES,
@@ -122,7 +122,7 @@ pub(crate) struct AgentChange {
     pub(crate) agent: Arc<IndexedAgent>,
     /// The failing component.
     pub(crate) component: Option<Arc<str>>,
-    /// The first log entry of the batch that changed the agent; `None` if a timeout or a node change did.
+    /// The first log entry in the batch that changed the agent. `None` if a timeout or a node caused the change.
     pub(crate) first_index: Option<u64>,
     /// The cached encodings, indexed by `[is_redacted][matches]`.
     texts: [[OnceLock<Arc<str>>; 2]; 2],
@@ -183,7 +183,8 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
     })
 }
 
-/// Returns the lines `event` and `data`. JSON has no raw line breaks, so an agent cannot inject a line.
+/// Formats the `event` and `data` lines of a server-sent event. JSON has no raw line breaks, so an agent cannot inject
+/// a line.
 pub(crate) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());

@@ -4,12 +4,12 @@ use std::fmt;
 
 use crate::live::index::AgentIndex;
 
-/// The state that a client knows after it has received a batch.
+/// Identifies the state that a client has after it has received a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EventId {
     /// The lineage of the fleet, which changes with a restore.
     pub(crate) lineage: u128,
-    /// The last log entry.
+    /// The index of the last applied log entry.
     pub(crate) index: u64,
     /// Fleet time, for changes that happen without a log entry.
     pub(crate) time_ms: u64,

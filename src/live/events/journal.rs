@@ -1,7 +1,7 @@
-//! Notes which objects the log has touched since the last batch of events.
+//! Records which objects the log has changed since the last batch of events.
 //!
-//! Events come from comparing two states, which hides the states in between. A client that comes from another node may
-//! know such a state. The journal tells whether a batch is sufficient for that client.
+//! Events are derived by comparing two states, which hides the intermediate states. A client that was connected to
+//! another node may have seen one of those. The journal shows whether a batch is enough to update such a client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ struct JournalEntries {
 }
 
 impl Journal {
-    /// Returns a sink that notes effects here and passes them on.
+    /// Returns a sink that records effects in this journal and then passes them to `next`.
     pub fn before(self: &Arc<Self>, next: Arc<dyn EffectSink>) -> Arc<dyn EffectSink> {
         Arc::new(Journaled(Arc::clone(self), next))
     }

@@ -1,7 +1,7 @@
 //! The event stream: batches of changes, kept in a ring from which every subscriber reads at its own pace.
 //!
 //! A batch is the difference between two states of this node. Subscribers have a position in the ring and no queue, so
-//! a slow one costs no memory and delays nothing.
+//! a slow subscriber uses no additional memory and does not delay others.
 
 mod event;
 mod id;

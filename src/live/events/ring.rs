@@ -18,16 +18,16 @@ pub(crate) struct EventBatch {
     pub(crate) id: EventId,
     pub(crate) wall_ms: u64,
     pub(crate) events: Vec<LiveEvent>,
-    /// Some changes did not come with a log entry, so other nodes may have seen them at a later index.
+    /// Whether some changes happened without a log entry. Other nodes may have seen those at a later index.
     pub(crate) has_unlogged: bool,
-    /// An object may have changed and changed back without an event. A client that knows a state within the batch
-    /// cannot resume from it.
+    /// Whether an object may have changed and changed back without an event. If so, a client cannot resume from a
+    /// state in the middle of this batch.
     pub(crate) hides_changes: bool,
 }
 
 impl EventBatch {
-    /// The earliest position of a client that does not need this batch.
-    fn known_from(&self) -> (u64, u64) {
+    /// Returns the log index and fleet time at which a client no longer needs this batch.
+    fn skip_from(&self) -> (u64, u64) {
         (
             self.id.index,
             if self.has_unlogged {
@@ -100,7 +100,7 @@ impl Ring {
         while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
             self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > KEPT_MS
         }) {
-            let (index, time_ms) = batch.known_from();
+            let (index, time_ms) = batch.skip_from();
             self.floor = (index, time_ms.max(self.floor.1));
             self.bytes -= bytes;
             self.first += 1;
@@ -109,7 +109,7 @@ impl Ring {
         removed
     }
 
-    /// The number of the next batch.
+    /// Returns the number of the next batch.
     pub(super) fn end(&self) -> u64 {
         self.first + self.batches.len() as u64
     }
@@ -134,7 +134,7 @@ impl Ring {
         }
         let mut skipped = batches
             .clone()
-            .take_while(|batch| !precedes(id, batch.known_from()))
+            .take_while(|batch| !precedes(id, batch.skip_from()))
             .count();
         if id.term != head.term {
             let leader_change = batches.rposition(|batch| batch.from.term != batch.id.term);

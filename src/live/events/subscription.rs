@@ -16,7 +16,7 @@ use crate::telemetry::live::{self, ResyncReason};
 /// A chunk ends at the first event boundary at or beyond this size.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// The number of events that are examined for one chunk, so that other tasks get their turn.
+/// The maximum number of events examined for one chunk. The limit lets other tasks run between chunks.
 const CHUNK_EVENTS: usize = 512;
 
 /// The events that a subscriber wants and may see.
@@ -66,7 +66,7 @@ impl Subscription {
         }
     }
 
-    /// Moves back to an id, before the first read. `None` stands for an id that could not be parsed.
+    /// Rewinds the subscription to `id`. Call this before the first read. `None` means that the id could not be parsed.
     pub(crate) fn resume(&mut self, id: Option<EventId>) {
         let id = id.ok_or(ResyncReason::Expired);
         match id.and_then(|id| Ok((self.ring.borrow().resume(id)?, id.index))) {

@@ -14,9 +14,9 @@ use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
 pub(crate) struct IndexedAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) record: Arc<AgentRecord>,
-    /// The record without secrets in its description, labels and errors. Shares `record` if that has no secrets.
+    /// The record without secrets in its description, labels and errors. Same as `record` if there are none.
     pub(crate) redacted: Arc<AgentRecord>,
-    /// The name in `record`. Reading it here saves a sort by name two cache misses for each agent.
+    /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
     name: Arc<str>,
     /// The trigrams of the texts that any role can search.
     pub(crate) trigrams: Trigrams,
@@ -67,7 +67,7 @@ impl IndexedAgent {
         }
     }
 
-    /// The record whose description and labels a role may see.
+    /// Returns the record whose description and labels a role may see.
     ///
     /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
     pub(crate) fn visible_to(&self, role: Role) -> &AgentRecord {
@@ -78,7 +78,7 @@ impl IndexedAgent {
         }
     }
 
-    /// The name that a role may see.
+    /// Returns the name that a role may see.
     pub(crate) fn name(&self, role: Role) -> &str {
         let visible = self.visible_to(role);
         if std::ptr::eq(visible, &*self.record) {
@@ -88,7 +88,7 @@ impl IndexedAgent {
         }
     }
 
-    /// The agent's redacted configuration error, or else its health error.
+    /// Returns the agent's redacted configuration error, or else its health error.
     pub(crate) fn error(&self) -> Option<&Arc<str>> {
         let record = &self.redacted;
         let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);
@@ -104,7 +104,7 @@ impl IndexedAgent {
         self.state == AgentState::Stale && self.owner.is_none()
     }
 
-    /// Returns `true` if the same record has another state or owner now.
+    /// Returns `true` if the agent's state or owner has changed although its record has not.
     pub(super) fn is_outdated(&self, fleet: &Fleet, context: StateContext) -> bool {
         let owner = context
             .session(fleet, &self.record)

@@ -55,7 +55,7 @@ pub(crate) struct AgentIndex {
 /// The changes of groups between two states.
 #[derive(Default)]
 struct GroupChanges {
-    /// Groups whose members may have to run something else.
+    /// Groups whose members may have a different desired configuration.
     assignments: BTreeSet<Arc<str>>,
     /// Groups that were created or deleted, or have another selector or priority, with their new records.
     memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
@@ -82,7 +82,7 @@ impl GroupChanges {
 }
 
 impl AgentIndex {
-    /// Returns `true` if the index contains this log entry and no state can have expired.
+    /// Returns `true` if the index includes the entry `applied_index` and no deadline check is due.
     pub(crate) fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
         self.applied_index >= applied_index
             && self.starting == context.starting
@@ -124,14 +124,14 @@ impl AgentIndex {
         let mut redactor = Redactor::default();
         for uid in uids {
             let new = fleet.agent(uid).map(|record| {
-                let known = self
+                let previous = self
                     .agent(uid)
                     .filter(|old| have_same_labels(&old.record, record));
-                let group = match known.filter(|old| !groups.may_move(old)) {
+                let group = match previous.filter(|old| !groups.may_move(old)) {
                     Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
                     None => fleet.group_of(record),
                 };
-                let redacted = redactor.record(record, known.map(Arc::as_ref));
+                let redacted = redactor.record(record, previous.map(Arc::as_ref));
                 IndexedAgent::new(&next, record, redacted, group, context)
             });
             next.replace(uid, new.map(Arc::new));
@@ -211,37 +211,37 @@ impl AgentIndex {
             .map(|(_, agent)| agent)
     }
 
-    /// The agents that were recomputed since `old`, sorted.
+    /// Returns the agents that were recomputed since `old`, sorted.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
         changed_keys(&old.agents, &self.agents)
     }
 
-    /// The number of agents.
+    /// Returns the number of agents.
     pub(crate) fn total(&self) -> usize {
         self.agents.len()
     }
 
-    /// The number of agents in a condition.
+    /// Returns the number of agents in a condition.
     pub(crate) fn count(&self, condition: Condition) -> usize {
         self.by_condition[condition as usize]
     }
 
-    /// The number of agents whose configuration is in a condition.
+    /// Returns the number of agents whose configuration is in a condition.
     pub(crate) fn count_config(&self, config: ConfigCondition) -> usize {
         self.by_config[config as usize]
     }
 
-    /// The number of members of a group.
+    /// Returns the number of members of a group.
     pub(crate) fn count_members(&self, group: &str) -> usize {
         self.by_group.get(group).copied().unwrap_or(0)
     }
 
-    /// The number of agents that a node owns.
+    /// Returns the number of agents that a node owns.
     pub(crate) fn count_owned(&self, node: NodeId) -> usize {
         self.by_owner.get(&node).copied().unwrap_or(0)
     }
 
-    /// The problems of agents: errors before warnings, then by descending number of agents.
+    /// Returns the problems of agents: errors before warnings, then by descending number of agents.
     pub(crate) fn problems(&self) -> impl Iterator<Item = SharedProblem> {
         self.problems.ranked(self)
     }

@@ -91,8 +91,9 @@ impl Problems {
                 let mut members = self.members.range((cause.clone(), 0, InstanceUid::nil())..);
                 let (_, since_ms, first) = members.next()?;
                 let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
-                let groups =
-                    groups.map_while(|((of, group), _)| (of == cause).then(|| Arc::clone(group)));
+                let groups = groups.map_while(|((group_cause, group), _)| {
+                    (group_cause == cause).then(|| Arc::clone(group))
+                });
                 let message = index.agent(*first)?.error();
                 Some(SharedProblem {
                     kind: cause.kind,
@@ -106,7 +107,7 @@ impl Problems {
     }
 }
 
-/// Changes a count and returns it. Counts of 0 are removed.
+/// Adds `step` to a count and returns the result. A count that reaches 0 is removed.
 pub(super) fn add<K: Ord + Clone>(counts: &mut Map<K, usize, CHUNK>, key: K, step: isize) -> usize {
     let count = counts.get(&key).unwrap_or(&0).saturating_add_signed(step);
     match count {
@@ -117,7 +118,7 @@ pub(super) fn add<K: Ord + Clone>(counts: &mut Map<K, usize, CHUNK>, key: K, ste
 }
 
 impl Cause {
-    /// The problem of an agent, and the wall time at which it began, as far as the record tells.
+    /// Returns an agent's problem and the wall time at which it began, as far as the record shows.
     fn of(agent: &IndexedAgent) -> Option<(Self, u64)> {
         let record = &agent.record;
         let (kind, since_ms) = match (agent.condition, agent.config) {
@@ -155,10 +156,10 @@ impl Cause {
 
 /// Replaces each word that contains a digit with `*`. This removes numbers, uids, addresses and times.
 fn pattern(message: &str) -> String {
-    let separates = |letter: char| !letter.is_alphanumeric() && !".:-_".contains(letter);
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !".:-_".contains(letter);
     let mut pattern = String::new();
-    for piece in message.split_inclusive(separates) {
-        let (word, separator) = piece.split_at(piece.trim_end_matches(separates).len());
+    for piece in message.split_inclusive(is_separator) {
+        let (word, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
         let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
         pattern.extend([if has_digit { "*" } else { word }, separator]);
     }

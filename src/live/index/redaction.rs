@@ -21,21 +21,21 @@ pub(super) struct Redactor {
 }
 
 impl Redactor {
-    /// Returns the record without secrets. `known` is an earlier entry with the same description and labels.
+    /// Returns the record without secrets. `previous` is an earlier entry with the same description and labels.
     pub(super) fn record(
         &mut self,
         record: &Arc<AgentRecord>,
-        known: Option<&IndexedAgent>,
+        previous: Option<&IndexedAgent>,
     ) -> Arc<AgentRecord> {
-        if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.record, record)) {
-            return Arc::clone(&known.redacted);
+        if let Some(previous) = previous.filter(|previous| Arc::ptr_eq(&previous.record, record)) {
+            return Arc::clone(&previous.redacted);
         }
         let mut redacted = AgentRecord::clone(record);
-        if let Some(known) = known {
-            redacted.description = Arc::clone(&known.redacted.description);
+        if let Some(previous) = previous {
+            redacted.description = Arc::clone(&previous.redacted.description);
             redacted
                 .server_labels
-                .clone_from(&known.redacted.server_labels);
+                .clone_from(&previous.redacted.server_labels);
         } else {
             redacted.description = Arc::new(self.description(&record.description));
             for label in &mut redacted.server_labels {
@@ -89,8 +89,8 @@ fn cached<T: Clone + Eq + std::hash::Hash>(
     input: &T,
     compute: impl FnOnce(&T) -> T,
 ) -> T {
-    if let Some(known) = cache.get(input) {
-        return known.clone();
+    if let Some(hit) = cache.get(input) {
+        return hit.clone();
     }
     let output = compute(input);
     if cache.len() < CACHE_MAX {

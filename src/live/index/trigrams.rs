@@ -3,7 +3,7 @@
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::AgentRecord;
 
-/// The sequences of three bytes in some lower-case texts, each hashed to one of 256 bits.
+/// The set of three-byte sequences in lower-case texts. Each sequence is hashed to one of 256 bits.
 ///
 /// A typical agent sets a third of the bits, so each trigram that it lacks rules it out with a probability of two
 /// thirds.
@@ -11,7 +11,7 @@ use ampora_raft::records::AgentRecord;
 pub(crate) struct Trigrams([u64; 4]);
 
 impl Trigrams {
-    /// Rules out nothing.
+    /// The full set, which no search can rule out.
     pub(super) const ALL: Self = Self([u64::MAX; 4]);
 
     /// Returns the trigrams of the texts that searches cover: name, type, version and uid.
@@ -42,7 +42,7 @@ impl Trigrams {
         }
     }
 
-    /// Returns `false` if it is certain that a text of `parts` occurs in none of the texts of `self`.
+    /// Returns `false` if at least one text in `parts` is certainly not a substring of any text in `self`.
     pub(crate) fn may_contain(&self, parts: &Self) -> bool {
         let words = self.0.iter().zip(parts.0);
         words.fold(0, |missing, (own, wanted)| missing | wanted & !own) == 0

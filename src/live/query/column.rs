@@ -47,7 +47,7 @@ impl Column {
         })
     }
 
-    /// The agent's value, as a role may see it.
+    /// Returns the agent's value in this column, as `role` may see it.
     pub(super) fn value<'a>(&self, agent: &'a IndexedAgent, role: Role) -> Option<Cow<'a, str>> {
         Some(match self {
             Self::State => agent.condition.as_str().into(),

@@ -17,7 +17,7 @@ const OTHERS: &str = "others";
 /// Numbers of agents by value.
 pub(super) type Histogram<'a> = HashMap<Cow<'a, str>, usize>;
 
-/// Returns the number of matching agents, and for each column their numbers by value.
+/// Counts the matching agents, in total and by the values of each column.
 ///
 /// With `facets`, each column is counted without the conditions that concern only this column.
 pub(crate) fn count(
@@ -57,7 +57,7 @@ pub(crate) fn count(
     (total, histograms.into_iter().map(most_frequent).collect())
 }
 
-/// The counts of all agents, if the index keeps them.
+/// Returns the counts for the whole fleet if the index maintains them for this column.
 fn precomputed(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
     let mut counts: BTreeMap<_, _> = if *column == Column::State {
         Condition::ALL

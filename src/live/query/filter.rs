@@ -41,7 +41,8 @@ impl AgentFilter {
     /// Adds the conditions of an expression.
     ///
     /// # Errors
-    /// A message for the user, if a reserved key has a value that it can never have, or there are too many texts.
+    /// Returns a message for the user if a reserved key is compared with an impossible value, or `text` has too many
+    /// values.
     pub(crate) fn and(mut self, expr: &Expr) -> Result<Self, String> {
         let mut texts = 0;
         for term in terms(expr) {
@@ -142,7 +143,8 @@ impl AgentFilter {
         }
     }
 
-    /// A selector that matches the unredacted record of every agent that this filter matches.
+    /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the
+    /// filter matches.
     fn equalities(&self) -> Option<Selector> {
         let equalities = self.conditions.iter().filter(|expr| {
             matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
@@ -184,7 +186,7 @@ impl AgentFilter {
     }
 }
 
-/// A second value that a column matches: `connected` for a state, and the name of a configuration without its version.
+/// Returns a second value that a column matches: `connected` for a state, or a configuration name without the version.
 fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str> {
     if *column == Column::State {
         return Some(agent.state.as_str());
@@ -202,7 +204,7 @@ pub(crate) fn reserved_key(selector: &Selector) -> Option<&Key> {
     keys.find(|key| Column::reserved(key).is_some())
 }
 
-/// All comparisons of an expression.
+/// Returns all comparisons of an expression.
 pub(crate) fn terms(expr: &Expr) -> Vec<&Term> {
     match expr {
         Expr::Everyone => Vec::new(),
@@ -212,7 +214,7 @@ pub(crate) fn terms(expr: &Expr) -> Vec<&Term> {
     }
 }
 
-/// The literal values of a comparison.
+/// Returns the literal values of a comparison.
 fn values(test: &Test) -> &[Arc<str>] {
     match test {
         Test::Exists | Test::Like(_) => &[],
@@ -223,7 +225,7 @@ fn values(test: &Test) -> &[Arc<str>] {
 
 /// Refuses misspelled states: `state!=helthy` would otherwise select the whole fleet for a restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
-    let known: Vec<&str> = match Column::reserved(key) {
+    let allowed: Vec<&str> = match Column::reserved(key) {
         Some(Column::State) => {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
@@ -234,12 +236,12 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             .collect(),
         _ => return Ok(()),
     };
-    if values(test).iter().all(|value| known.contains(&&**value)) {
+    if values(test).iter().all(|value| allowed.contains(&&**value)) {
         return Ok(());
     }
-    let known = known.join(", ");
+    let allowed = allowed.join(", ");
     Err(format!(
-        "`{key}` is one of {known}; for a label of this name write `reported.{key}` or `server.{key}`"
+        "`{key}` is one of {allowed}; for a label of this name write `reported.{key}` or `server.{key}`"
     ))
 }
 

@@ -10,7 +10,7 @@ use ampora_raft::selector::{Field, Key};
 use super::Column;
 use crate::live::index::{AgentIndex, IndexedAgent};
 
-/// Values are compared by this many bytes, so that a sort key fits in a continuation token.
+/// Only this many leading bytes of a value are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;
 
 /// The position of an agent in an order. Keys are always compared in ascending order.
@@ -25,7 +25,8 @@ impl SortKey {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
 
-    /// Returns bytes that compare like the key. Regions are merged by them, so they must not change.
+    /// Returns bytes that compare like the key. The encoding must not change, because the pages of regions are
+    /// merged by it.
     pub(crate) fn to_ordered_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 * self.value.len() + 18);
         // Two zeros end the value, and sort before an escaped zero within it.

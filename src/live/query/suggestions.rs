@@ -20,7 +20,7 @@ const ITEMS_MAX: usize = 12;
 const KEYS_MAX: usize = 256;
 /// The number of different values that are examined for each key.
 const VALUES_MAX: usize = 1000;
-/// The minimum number of agents for which all-distinct values mark a key as identifying.
+/// A key counts as identifying if it has at least this many values and each belongs to a single agent.
 const DISTINCT_MIN: usize = 5;
 
 /// The suggested keys that are not labels.
@@ -50,7 +50,7 @@ pub(crate) enum Suggestion {
     Key { key: String, values: usize },
 }
 
-/// Suggests how to complete `text`, which is a part of a key or a value, or `KEY=` and a part of a value.
+/// Suggests completions for `text`, which is a partial key, a partial value, or `KEY=` followed by a partial value.
 pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
     let agents = index
         .agents(None)
@@ -146,7 +146,7 @@ fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
         || values.len() >= DISTINCT_MIN && is_distinct()
 }
 
-/// The most frequent values that contain `part`.
+/// Returns the most frequent values that contain `part`.
 #[expect(
     clippy::disallowed_methods,
     reason = "the values are sorted afterwards"

@@ -123,14 +123,14 @@ fn normalize(name: &str) -> String {
 }
 
 /// Length of the shortest sensitive name.
-const SHORTEST: usize = 2;
+const NAME_BYTES_MIN: usize = 2;
 
 /// Longer strings are not treated as names.
 const NAME_BYTES_MAX: usize = 512;
 
 /// Returns the sensitivity of a key in a document.
 pub(super) fn sensitivity(name: &str) -> Sensitivity {
-    if name.len() < SHORTEST || name.len() > NAME_BYTES_MAX {
+    if name.len() < NAME_BYTES_MIN || name.len() > NAME_BYTES_MAX {
         return Sensitivity::None;
     }
     let normalized = normalize(name);
@@ -221,7 +221,7 @@ pub(super) fn is_flag(argument: &str) -> bool {
             && sensitivity(argument) != Sensitivity::None
 }
 
-/// Returns whether this sibling implies that `key` names an attribute, label or header.
+/// Returns whether a map with the key `sibling` uses its `key` entry to name an attribute, label or header.
 pub(super) fn names_attribute(sibling: &str) -> bool {
     const SIBLINGS: [&str; 14] = [
         "action",
@@ -263,15 +263,15 @@ fn is_reference(value: &str) -> bool {
     for scheme in ["Bearer ", "Basic ", "bearer ", "basic "] {
         rest = rest.strip_prefix(scheme).unwrap_or(rest);
     }
-    let mut seen = false;
+    let mut has_reference = false;
     while !rest.is_empty() {
         let Some(after) = reference(rest) else {
             return false;
         };
-        seen = true;
+        has_reference = true;
         rest = after.trim_start();
     }
-    seen
+    has_reference
 }
 
 /// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${ampora:NAME}`, `${NAME}` or `$NAME`.

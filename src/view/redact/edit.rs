@@ -66,7 +66,7 @@ pub(super) fn apply<'a>(
     mut edits: Vec<Edit>,
     mut marks: Option<&mut SecretMarkers>,
 ) -> Cow<'a, str> {
-    edits.retain(|edit| !edit.span.is_empty() && !is_hidden(text, &edit.span));
+    edits.retain(|edit| !edit.span.is_empty() && !is_placeholder(text, &edit.span));
     if edits.is_empty() {
         return Cow::Borrowed(text);
     }
@@ -91,7 +91,7 @@ pub(super) fn apply<'a>(
 }
 
 /// Returns whether a span is already the placeholder, with or without its brackets.
-fn is_hidden(text: &str, span: &Span) -> bool {
+fn is_placeholder(text: &str, span: &Span) -> bool {
     [span.start, span.start.saturating_sub(1)]
         .into_iter()
         .any(|at| {

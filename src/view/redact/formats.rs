@@ -66,11 +66,11 @@ fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
             .take_while(|byte| is_token_byte(**byte))
             .count();
         let word = &text[at..at + len];
-        let is_known = |(prefix, more): &(&str, usize)| {
-            word.starts_with(prefix) && word.len() >= prefix.len() + more
+        let has_prefix = |(prefix, suffix_min): &(&str, usize)| {
+            word.starts_with(prefix) && word.len() >= prefix.len() + suffix_min
         };
         let is_slack = word.starts_with(SLACK) && word.len() > 12 && word.as_bytes()[4] == b'-';
-        if is_slack || PREFIXES.iter().any(is_known) {
+        if is_slack || PREFIXES.iter().any(has_prefix) {
             out.push(at..at + len);
         }
         at += len;
@@ -139,12 +139,12 @@ pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
     if !text[region.clone()].contains('-') {
         return;
     }
-    let is_edge = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');
+    let is_punctuation = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');
     let mut follows_flag = false;
     for word in words(text, region) {
         let argument = &text[word.clone()];
-        let start = word.end - argument.trim_start_matches(is_edge).len();
-        let bare = text[start..word.end].trim_end_matches(is_edge);
+        let start = word.end - argument.trim_start_matches(is_punctuation).len();
+        let bare = text[start..word.end].trim_end_matches(is_punctuation);
         if bare.is_empty() {
             continue;
         }

@@ -49,8 +49,8 @@ pub fn marked(text: &str, marks: &mut SecretMarkers) -> String {
 }
 
 fn edits(text: &str) -> Vec<Edit> {
-    if let Some(found) = yaml::read(text) {
-        return found.edits;
+    if let Some(secrets) = yaml::read(text) {
+        return secrets.edits;
     }
     let mut spans = Vec::new();
     patterns::lines(text, &mut spans);
@@ -73,9 +73,9 @@ fn is_value(text: &str, span: &Span) -> bool {
         let above = indent.trim_end_matches([' ', '\t']);
         above.is_empty() || above.ends_with('\n')
     });
-    let opens = is_item || before.ends_with(':') && before.len() < span.start;
+    let starts_value = is_item || before.ends_with(':') && before.len() < span.start;
     let after = text[span.end..].trim_start_matches([' ', '\t', '\r']);
-    opens && (after.is_empty() || after.starts_with(['\n', '#']))
+    starts_value && (after.is_empty() || after.starts_with(['\n', '#']))
 }
 
 /// Returns the 1-based line on which the placeholder stands in for a secret, if any. Such a text
@@ -155,9 +155,9 @@ pub fn is_secret(name: &str, value: &str) -> bool {
 /// can reveal secrets.
 #[must_use]
 pub fn is_sensitive_selector(selector: &str) -> bool {
-    let is_inside = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);
+    let is_name_char = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);
     let unescaped = selector.replace('\\', "");
-    let mut words = unescaped.split(|letter| !is_inside(letter));
+    let mut words = unescaped.split(|letter| !is_name_char(letter));
     words.any(|word| classify::sensitivity(word) != Sensitivity::None)
 }
 

@@ -57,16 +57,16 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Returns the byte length of the longest prefix whose characters satisfy `passes`.
-fn prefix_len(text: &str, passes: impl Fn(char) -> bool) -> usize {
-    text.find(|letter| !passes(letter)).unwrap_or(text.len())
+/// Returns the byte length of the longest prefix whose characters satisfy `predicate`.
+fn prefix_len(text: &str, predicate: impl Fn(char) -> bool) -> usize {
+    text.find(|letter| !predicate(letter)).unwrap_or(text.len())
 }
 
 /// Finds credentials in URLs such as `scheme://user:password@host`.
 fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     let mut from = region.start;
-    while let Some(found) = text[from..region.end].find("://") {
-        let start = from + found + 3;
+    while let Some(offset) = text[from..region.end].find("://") {
+        let start = from + offset + 3;
         let end = start + user_info_and_host(&text[start..region.end]);
         if let Some(at) = text[start..end].rfind('@') {
             let user_info = &text[start..start + at];
@@ -75,7 +75,7 @@ fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
                 if !classify::is_harmless(&text[password.clone()]) {
                     out.push(password);
                 }
-            } else if !is_user(&text[..from + found], user_info) {
+            } else if !is_user(&text[..from + offset], user_info) {
                 // Some services expect a token in place of the user name.
                 out.push(start..start + at);
             }
@@ -94,9 +94,9 @@ fn is_user(before: &str, user_info: &str) -> bool {
 /// unescaped slash.
 fn user_info_and_host(text: &str) -> usize {
     let end = authority(text);
-    let found = &text[..end];
-    let port = found.rsplit_once(':').map(|(_, port)| port);
-    let is_host = found.starts_with('[')
+    let candidate = &text[..end];
+    let port = candidate.rsplit_once(':').map(|(_, port)| port);
+    let is_host = candidate.starts_with('[')
         || port.is_none_or(|port| port.bytes().all(|byte| byte.is_ascii_digit()));
     if is_host {
         return end;
@@ -152,8 +152,8 @@ fn colon_outside_references(text: &str) -> Option<usize> {
 fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
     const BEGIN: &str = "-----BEGIN ";
     let mut from = region.start;
-    while let Some(found) = text[from..region.end].find(BEGIN) {
-        let start = from + found;
+    while let Some(offset) = text[from..region.end].find(BEGIN) {
+        let start = from + offset;
         from = start + BEGIN.len();
         let head_end = from
             + prefix_len(&text[from..region.end], |letter| {
@@ -296,7 +296,7 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         let indented = content.trim_start_matches([' ', '\t']);
         let indent = content.len() - indented.len();
         let body_at = start + content.len() - body.len();
-        if let Some(block) = block.filter(|block| block.holds(indent, indented)) {
+        if let Some(block) = block.filter(|block| block.contains_line(indent, indented)) {
             block.hide(body, body_at, out);
             continue;
         }
@@ -304,11 +304,11 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         let key = key.trim().trim_matches(['"', '\'']);
         let is_headers = classify::is_headers(key);
         let sensitivity = classify::sensitivity(key);
-        let is_line = body.len() > key.len();
-        let opens = is_line && (is_headers || sensitivity == Sensitivity::Deep);
-        block = opens.then_some(IndentedBlock { indent, is_headers });
+        let has_separator = body.len() > key.len();
+        let opens_block = has_separator && (is_headers || sensitivity == Sensitivity::Deep);
+        block = opens_block.then_some(IndentedBlock { indent, is_headers });
         let has_value = sensitivity != Sensitivity::None && body.contains(": ");
-        if is_line && (is_headers || has_value) {
+        if has_separator && (is_headers || has_value) {
             let value = IndentedBlock {
                 indent,
                 is_headers: true,
@@ -353,7 +353,7 @@ struct IndentedBlock {
 }
 
 impl IndentedBlock {
-    fn holds(self, indent: usize, indented: &str) -> bool {
+    fn contains_line(self, indent: usize, indented: &str) -> bool {
         indent > self.indent || indent == self.indent && indented.starts_with("- ")
     }
 

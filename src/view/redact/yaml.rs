@@ -101,7 +101,7 @@ struct SecretScanner {
     anchors: BTreeMap<usize, Range<usize>>,
     /// Leaves that turned out to be secret after they were read. The ranges may overlap.
     deferred: Vec<Range<usize>>,
-    found: Vec<Edit>,
+    edits: Vec<Edit>,
     placeholder: Option<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
     gap_from: usize,
@@ -148,7 +148,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
     scanner.hide_deferred();
     // Almost any text parses as a single scalar, and is better redacted line by line.
     is_structured.then_some(YamlSecrets {
-        edits: scanner.found,
+        edits: scanner.edits,
         placeholder: scanner.placeholder,
     })
 }
@@ -249,7 +249,7 @@ impl SecretScanner {
 
     fn hide(&mut self, leaf: &ScalarSpan) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
-        self.found.push(Edit {
+        self.edits.push(Edit {
             span: leaf.span.clone(),
             form: if is_block {
                 EditKind::Part
@@ -260,7 +260,7 @@ impl SecretScanner {
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = leaf.tag.clone() {
             let form = EditKind::Remove;
-            self.found.push(Edit { span, form });
+            self.edits.push(Edit { span, form });
         }
     }
 
@@ -281,7 +281,7 @@ impl SecretScanner {
         let first = parts.iter().min_by_key(|part| part.start);
         if first.is_none_or(|part| leaf.can_replace(text, part)) {
             let form = EditKind::Part;
-            self.found
+            self.edits
                 .extend(parts.into_iter().map(|span| Edit { span, form }));
         } else {
             self.hide(leaf);
@@ -298,7 +298,7 @@ impl SecretScanner {
         patterns::lines(&comments, &mut parts);
         patterns::anywhere(&comments, 0..comments.len(), &mut parts);
         let from = self.gap_from;
-        self.found.extend(parts.into_iter().map(|part| Edit {
+        self.edits.extend(parts.into_iter().map(|part| Edit {
             span: part.start + from..part.end + from,
             form: EditKind::Part,
         }));
@@ -363,15 +363,15 @@ impl SecretScanner {
         let mut ranges = std::mem::take(&mut self.deferred);
         ranges.sort_unstable_by_key(|range| range.start);
         let leaves = std::mem::take(&mut self.leaves);
-        let mut done = 0;
+        let mut hidden_until = 0;
         for range in ranges {
             for leaf in leaves
-                .get(range.start.max(done)..range.end)
+                .get(range.start.max(hidden_until)..range.end)
                 .unwrap_or_default()
             {
                 self.hide(leaf);
             }
-            done = done.max(range.end);
+            hidden_until = hidden_until.max(range.end);
         }
     }
 

@@ -12,7 +12,7 @@ use ampora_raft::rows::{Row, RowKey};
 
 use super::{Header, Writer};
 
-/// A configuration body was removed from the store during the copy. Another copy is needed.
+/// A configuration body was removed from the store during the copy. The backup must be taken again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a configuration body was removed while the snapshot was written: take another snapshot")]
 pub struct BodyRemoved;

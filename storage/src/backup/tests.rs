@@ -26,12 +26,12 @@ fn header() -> Header {
     }
 }
 
-fn written(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
-    let (mut writer, mut bytes) = Writer::begin(header).expect("small");
+fn encode_backup(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
+    let (mut writer, mut bytes) = Writer::begin(header).expect("encodes");
     for (key, row) in rows {
-        bytes.extend(writer.row(key, row).expect("small").unwrap_or_default());
+        bytes.extend(writer.row(key, row).expect("encodes").unwrap_or_default());
     }
-    bytes.extend(writer.end().expect("small"));
+    bytes.extend(writer.end().expect("encodes"));
     bytes
 }
 
@@ -66,7 +66,7 @@ fn row() -> impl Strategy<Value = (RowKey, Row)> {
     prop_oneof![1 => part, 4 => meta, 4 => head]
 }
 
-fn few() -> Vec<(RowKey, Row)> {
+fn sample_rows() -> Vec<(RowKey, Row)> {
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let part = RowKey::BodyPart(ConfigHash([1; 32]), 0);
     vec![
@@ -80,9 +80,9 @@ proptest! {
 
     #[test]
     fn rows_come_back_and_no_chunk_is_large(rows in prop::collection::vec(row(), 0..20)) {
-        let bytes = written(&header(), &rows);
-        let (back, summary) = read(&bytes).expect("ours");
-        prop_assert_eq!(&back, &rows);
+        let bytes = encode_backup(&header(), &rows);
+        let (read_back, summary) = read(&bytes).expect("decodes");
+        prop_assert_eq!(&read_back, &rows);
         let counted: u64 = summary.rows.iter().map(|(_, count)| count).sum();
         prop_assert_eq!(counted, rows.len() as u64);
         prop_assert_eq!(summary.bytes, bytes.len() as u64);
@@ -90,8 +90,8 @@ proptest! {
 
     /// Reading arbitrary bytes terminates, and fails unless they are a valid backup.
     #[test]
-    fn arbitrary_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..400), whole in any::<bool>()) {
-        let mut file = if whole { written(&header(), &few()) } else { Vec::new() };
+    fn arbitrary_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..400), with_prefix in any::<bool>()) {
+        let mut file = if with_prefix { encode_backup(&header(), &sample_rows()) } else { Vec::new() };
         file.truncate(file.len() / 2);
         file.extend(bytes);
         prop_assert!(read(&file).is_err());
@@ -100,8 +100,8 @@ proptest! {
 
 #[test]
 fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
-    let bytes = written(&header(), &few());
-    assert_eq!(read(&bytes).expect("ours").0, few());
+    let bytes = encode_backup(&header(), &sample_rows());
+    assert_eq!(read(&bytes).expect("decodes").0, sample_rows());
     for at in 0..bytes.len() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
@@ -109,13 +109,13 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
             let Err(error) = read(&flipped) else {
                 panic!("bit {bit} of byte {at}")
             };
-            let place = match &error {
+            let position = match &error {
                 BackupError::Damaged { offset, .. } | BackupError::Truncated { offset } => *offset,
                 BackupError::Foreign => 0,
                 BackupError::Newer { .. } => 16,
                 other => panic!("{other}"),
             };
-            assert!(place <= bytes.len() as u64, "{error}");
+            assert!(position <= bytes.len() as u64, "{error}");
         }
         let cut = read(&bytes[..at]).expect_err("not whole");
         match cut {
@@ -124,8 +124,8 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
             other => panic!("cut at {at}: {other}"),
         }
     }
-    let more = [bytes.as_slice(), b"\n"].concat();
-    let refused = read(&more).expect_err("more").to_string();
+    let extended = [bytes.as_slice(), b"\n"].concat();
+    let refused = read(&extended).expect_err("more").to_string();
     assert!(refused.contains("there is data after its end"), "{refused}");
 }
 
@@ -136,18 +136,18 @@ fn newer_and_foreign_files_are_reported_as_such() {
         refused(b"PK\x03\x04 something else"),
         "it is not a backup of ampora"
     );
-    let mut newer = written(&header(), &few());
+    let mut newer = encode_backup(&header(), &sample_rows());
     newer[19] = 2;
     assert_eq!(
         refused(&newer),
         "it has backup format 2, this program reads up to 1: use a newer ampora"
     );
-    let later = Header {
+    let newer_header = Header {
         version: "9.0.0".to_owned(),
         feature_level: FEATURE_LEVEL + 1,
         ..header()
     };
-    let refused = refused(&written(&later, &few()));
+    let refused = refused(&encode_backup(&newer_header, &sample_rows()));
     let wanted = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
     assert!(refused.contains(&wanted), "{refused}");
 }
@@ -159,15 +159,15 @@ fn swapped_chunks_are_detected() {
         let key = RowKey::BodyPart(ConfigHash([1; 32]), part);
         (key, Row::BodyPart(vec![9; 200_000].into()))
     };
-    let (mut writer, mut swapped) = Writer::begin(&header()).expect("small");
+    let (mut writer, mut swapped) = Writer::begin(&header()).expect("encodes");
     let mut chunks = Vec::new();
     for (key, row) in [part(0), part(1), part(2)] {
-        chunks.extend(writer.row(&key, &row).expect("small"));
+        chunks.extend(writer.row(&key, &row).expect("encodes"));
     }
-    let last = writer.end().expect("small");
+    let last = writer.end().expect("encodes");
     assert_eq!(chunks.len(), 2, "one row each, the third with the end");
-    let straight = [&swapped[..], &chunks.concat(), &last].concat();
-    assert_eq!(read(&straight).expect("ours").0.len(), 3);
+    let in_order = [&swapped[..], &chunks.concat(), &last].concat();
+    assert_eq!(read(&in_order).expect("decodes").0.len(), 3);
     chunks.reverse();
     swapped.extend([chunks.concat(), last].concat());
     let refused = read(&swapped).map(drop).expect_err("refused").to_string();
@@ -177,7 +177,7 @@ fn swapped_chunks_are_detected() {
 /// A length of 4 GiB allocates no memory.
 #[test]
 fn malicious_lengths_are_rejected_before_the_chunk_is_read() {
-    let mut bytes = written(&header(), &few());
+    let mut bytes = encode_backup(&header(), &sample_rows());
     bytes.truncate(20);
     bytes.extend([b'H', 0xff, 0xff, 0xff, 0xff, 0]);
     let refused = read(&bytes).expect_err("refused").to_string();

@@ -13,8 +13,8 @@ use crate::codec::{EnvelopeKind, encode};
 #[derive(Debug)]
 pub struct Writer {
     sha: Sha256,
-    waiting: Vec<StoredRow>,
-    waiting_bytes: usize,
+    pending: Vec<StoredRow>,
+    pending_bytes: usize,
     counts: RowCounts,
     chunks: u64,
 }
@@ -27,8 +27,8 @@ impl Writer {
     pub fn begin(header: &Header) -> io::Result<(Self, Vec<u8>)> {
         let mut writer = Self {
             sha: Sha256::new(),
-            waiting: Vec::new(),
-            waiting_bytes: 0,
+            pending: Vec::new(),
+            pending_bytes: 0,
             counts: RowCounts::default(),
             chunks: 0,
         };
@@ -51,16 +51,16 @@ impl Writer {
         let name = Bytes::from(key.to_bytes());
         self.counts.add(key, &name);
         let bytes = name.len() + row.len();
-        let is_full = !self.waiting.is_empty() && self.waiting_bytes + bytes > CHUNK_BYTES;
+        let is_full = !self.pending.is_empty() && self.pending_bytes + bytes > CHUNK_BYTES;
         let chunk = if is_full { Some(self.chunk()?) } else { None };
-        self.waiting.push(StoredRow { key: name, row });
-        self.waiting_bytes += bytes;
+        self.pending.push(StoredRow { key: name, row });
+        self.pending_bytes += bytes;
         Ok(chunk)
     }
 
     fn chunk(&mut self) -> io::Result<Vec<u8>> {
-        let rows = std::mem::take(&mut self.waiting);
-        self.waiting_bytes = 0;
+        let rows = std::mem::take(&mut self.pending);
+        self.pending_bytes = 0;
         self.chunks += 1;
         let chunk = frame(Tag::Rows, &encode(EnvelopeKind::BackupRows, &rows)?)?;
         self.sha.update(&chunk);
@@ -72,7 +72,7 @@ impl Writer {
     /// # Errors
     /// Fails if a row is larger than the limit for stored values.
     pub fn end(mut self) -> io::Result<Vec<u8>> {
-        let mut last = if self.waiting.is_empty() {
+        let mut last = if self.pending.is_empty() {
             Vec::new()
         } else {
             self.chunk()?

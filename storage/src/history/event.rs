@@ -72,8 +72,8 @@ impl EventKind {
     }
 
     /// Returns the kind with this name.
-    pub fn from_name(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.as_str() == word)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 }
 
@@ -107,7 +107,7 @@ pub struct Document {
 /// An event with its number in its stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spooled {
-    /// The number, starting at 1. A gap stands for events that were removed by a rule and counted.
+    /// The number, starting at 1. A gap means that events were deliberately removed and counted.
     pub seq: u64,
     /// The event.
     pub event: Event,

@@ -109,8 +109,10 @@ impl PartialPage {
         }
     }
 
-    /// Merges the results of several stores for the same query. If a store has more items, everything below the end
-    /// of its part is left to the next page, because that store may have newer items there.
+    /// Merges the results of several stores for the same query.
+    ///
+    /// If a store has more items, all items older than the end of its part are left to the next page. Otherwise the
+    /// page could skip items that this store has not returned yet.
     #[must_use]
     pub fn merge(parts: Vec<Self>, limit: usize) -> Self {
         let end = parts.iter().filter_map(|part| part.next).max();

@@ -14,8 +14,8 @@ pub const VALUE_BYTES_MAX: usize = 4096;
 
 /// Maximum number of changes in one batch. sled holds a process-wide lock while it applies a batch.
 ///
-/// The limit fits the rows of the largest log entry: acknowledgements for 254 deliveries of as many dispatches with
-/// the longest messages.
+/// The limit is large enough for the rows of the largest log entry. That entry acknowledges 254 deliveries, each of a
+/// different dispatch with the longest possible message.
 pub const BATCH_OPS_MAX: usize = 2560;
 
 /// One change in a batch.

@@ -29,7 +29,10 @@ fn batches_are_visible_at_once_and_ordered() {
             [b"l1".to_vec(), b"l2".to_vec()]
         );
         assert_eq!(kv.range(b"l", b"m", 1).expect("read").len(), 1);
-        let last = kv.last(b"l", b"m").expect("read").expect("there");
+        let last = kv
+            .last(b"l", b"m")
+            .expect("read")
+            .expect("the value exists");
         assert_eq!(last, (b"l2".to_vec(), b"b".to_vec()));
         kv.batch(vec![Op::Remove(b"l2".to_vec())]).expect("removed");
         assert_eq!(kv.get(b"l2").expect("read"), None);

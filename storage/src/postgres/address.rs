@@ -23,9 +23,9 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEPALIVE_TRIES: u32 = 3;
 
 /// Port of a server whose URL has none.
-const PORT: u16 = 5432;
+const DEFAULT_PORT: u16 = 5432;
 
-const ENCODE: &str =
+const ENCODING_HINT: &str =
     "one of / ? # @ in a user name or password has to be percent-encoded, as in %2F";
 
 /// A server as described by its URL.
@@ -68,7 +68,7 @@ impl Address {
         let (authority, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         if rest.contains('@') || url.contains('#') {
             // the apparent host, database or option may be a part of a password
-            return Err(ENCODE.to_owned());
+            return Err(ENCODING_HINT.to_owned());
         }
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let mut config = Config::new();
@@ -88,7 +88,7 @@ impl Address {
                     config.user(text(user, "the user name")?);
                 }
                 if !password.is_empty() {
-                    config.password(decoded(password).ok_or(ENCODE)?);
+                    config.password(decoded(password).ok_or(ENCODING_HINT)?);
                 }
                 hosts
             }
@@ -114,7 +114,7 @@ impl UrlParts {
         };
         self.hosts.push(self::text(host, "a host")?);
         self.ports.push(if port.is_empty() {
-            PORT
+            DEFAULT_PORT
         } else {
             port_of(port)?
         });
@@ -123,14 +123,14 @@ impl UrlParts {
 
     fn option(&mut self, config: &mut Config, name: &str, value: &str) -> Result<(), String> {
         let value = text(value, "the value of an option")?;
-        let wrong = |expected: &str| Err(format!("the option `{name}` has to be {expected}"));
+        let invalid = |expected: &str| Err(format!("the option `{name}` has to be {expected}"));
         match name {
             "host" => self.hosts = value.split(',').map(str::to_owned).collect(),
             "port" => self.ports = value.split(',').map(port_of).collect::<Result<_, _>>()?,
             "hostaddr" => {
                 let all: Result<_, _> = value.split(',').map(str::parse).collect();
                 let Ok(all) = all else {
-                    return wrong("an IP address for each host");
+                    return invalid("an IP address for each host");
                 };
                 self.addresses = all;
             }
@@ -144,9 +144,9 @@ impl UrlParts {
             "sslmode" => match value.as_str() {
                 // these silently fall back to plain text, so the stricter default applies instead
                 "allow" | "prefer" => {}
-                word => match SslSetting::from_name(word) {
+                mode => match SslSetting::from_name(mode) {
                     Some(tls) => self.tls = Some(tls),
-                    None => return wrong("disable, require, verify-ca or verify-full"),
+                    None => return invalid("disable, require, verify-ca or verify-full"),
                 },
             },
             "sslrootcert" if value == "system" => self.authorities = Some(Authorities::System),
@@ -161,14 +161,14 @@ impl UrlParts {
                 Ok(seconds @ 1..) => {
                     config.connect_timeout(Duration::from_secs(seconds));
                 }
-                Ok(0) | Err(_) => return wrong("a number of seconds from 1 on"),
+                Ok(0) | Err(_) => return invalid("a number of seconds from 1 on"),
             },
             "target_session_attrs" => {
                 config.target_session_attrs(match value.as_str() {
                     "any" => TargetSessionAttrs::Any,
                     "read-write" | "primary" => TargetSessionAttrs::ReadWrite,
                     "read-only" | "standby" => TargetSessionAttrs::ReadOnly,
-                    _ => return wrong("any, read-write or read-only"),
+                    _ => return invalid("any, read-write or read-only"),
                 });
             }
             "channel_binding" => {
@@ -176,7 +176,7 @@ impl UrlParts {
                     "disable" => ChannelBinding::Disable,
                     "prefer" => ChannelBinding::Prefer,
                     "require" => ChannelBinding::Require,
-                    _ => return wrong("disable, prefer or require"),
+                    _ => return invalid("disable, prefer or require"),
                 });
             }
             _ if name
@@ -198,7 +198,7 @@ impl UrlParts {
         }
         let count = self.hosts.len().max(self.addresses.len());
         let ports = if self.ports.is_empty() {
-            vec![PORT]
+            vec![DEFAULT_PORT]
         } else {
             self.ports
         };
@@ -259,7 +259,7 @@ fn is_loopback(host: &str) -> bool {
 
 fn port_of(text: &str) -> Result<u16, String> {
     text.parse()
-        .map_err(|_| format!("a port is not a number up to 65535, or {ENCODE}"))
+        .map_err(|_| format!("a port is not a number up to 65535, or {ENCODING_HINT}"))
 }
 
 fn text(encoded: &str, what: &str) -> Result<String, String> {

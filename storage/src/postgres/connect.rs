@@ -62,12 +62,12 @@ impl Connector {
         let Address {
             mut config,
             shown,
-            tls: stated,
+            tls: url_tls,
             authorities,
             is_local,
             is_socket,
         } = Address::of(url).map_err(Error::Url)?;
-        let mode = match tls.or(stated) {
+        let mode = match tls.or(url_tls) {
             // data on a Unix socket does not leave the machine, and Postgres refuses TLS there
             Some(_) if is_socket => SslSetting::Disable,
             Some(mode) => mode,

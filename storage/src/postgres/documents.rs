@@ -16,7 +16,7 @@ use crate::history::event::{Document, Spooled};
 use ampora_raft::ids::BodyHash;
 
 /// Selects which documents exist.
-const KNOWN: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";
+const EXISTING: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";
 
 /// Extends the lifetime of documents that newer events refer to, at most once a day each. Rows are locked in the
 /// order of the hash, which prevents deadlocks between writers.
@@ -60,10 +60,10 @@ pub(super) async fn put(
         .collect();
     let tx = connection.begin(Purpose::Write).await?;
     let parameters: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
-    let rows = tx.query("documents_known", KNOWN, &parameters).await?;
-    let known = rows.iter().map(|row| get(row, 0));
-    let known = known.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
-    if !known.is_empty() {
+    let rows = tx.query("documents_known", EXISTING, &parameters).await?;
+    let existing = rows.iter().map(|row| get(row, 0));
+    let existing = existing.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
+    if !existing.is_empty() {
         let touched: [Parameter<'_>; 2] = [
             (&hashes, Type::BYTEA_ARRAY),
             (&times, Type::TIMESTAMPTZ_ARRAY),
@@ -73,7 +73,7 @@ pub(super) async fn put(
     tx.commit().await?;
     let missing: Vec<&Document> = documents
         .iter()
-        .filter(|document| !known.contains(&document.hash.0[..]))
+        .filter(|document| !existing.contains(&document.hash.0[..]))
         .collect();
     insert_all(connection, &missing, &last_referenced).await
 }

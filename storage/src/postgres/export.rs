@@ -15,7 +15,7 @@ use tokio_postgres::types::{ToSql, Type};
 use super::data_errors::bigint;
 use super::days::{self, Day};
 use super::jsonb::Jsonb;
-use super::partitions::{self, AHEAD_DAYS, PLAIN, Spans};
+use super::partitions::{self, AHEAD_DAYS, Partitions, UTC_SETTINGS};
 use super::pool::CopyRow;
 use super::repair::BatchBodies;
 use super::{Error, PooledConnection, Purpose, Transaction, cursor, documents};
@@ -24,7 +24,7 @@ use crate::history::export::Batch;
 use crate::history::spool::Stream;
 
 /// Prevents partitions from being attached or detached until the end of the transaction.
-const LOCKED: &str = "LOCK TABLE agent_status_history IN ROW EXCLUSIVE MODE";
+const LOCK_TABLE: &str = "LOCK TABLE agent_status_history IN ROW EXCLUSIVE MODE";
 
 const COPY: &str = "COPY agent_status_history (at, stream, seq, node_id, instance_uid, kind, \
                     fence, document, body) FROM STDIN (FORMAT binary)";
@@ -45,7 +45,7 @@ const TYPES: [Type; 9] = [
 enum ExportAttempt {
     Written(u64),
     /// Nothing was written, because these days need a partition first.
-    Lacks(BTreeSet<Day>),
+    MissingPartitions(BTreeSet<Day>),
 }
 
 /// Writes the events of a batch after the cursor, with the documents that they refer to. Returns the new cursor.
@@ -68,7 +68,7 @@ pub async fn write_events(
     loop {
         match attempt(connection, batch, &bodies, create_within_days, lineage).await {
             Ok(ExportAttempt::Written(seq)) => return Ok(seq),
-            Ok(ExportAttempt::Lacks(days)) => {
+            Ok(ExportAttempt::MissingPartitions(days)) => {
                 create_within_days = None;
                 if let Err(error) = partitions::ensure(connection, days).await {
                     if error.is_transient() {
@@ -94,7 +94,8 @@ async fn attempt(
 ) -> Result<ExportAttempt, Error> {
     let key = cursor::events_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
-    tx.batch("lock", &format!("{PLAIN}; {LOCKED}")).await?;
+    tx.batch("lock", &format!("{UTC_SETTINGS}; {LOCK_TABLE}"))
+        .await?;
     let position = cursor::lock(&tx, &key).await?;
     if cursor::is_batch_obsolete(position, batch) {
         return Ok(ExportAttempt::Written(position));
@@ -102,11 +103,11 @@ async fn attempt(
     let first = batch
         .events
         .partition_point(|spooled| spooled.seq <= position);
-    let spans = Spans::read(&tx).await?;
+    let spans = Partitions::read(&tx).await?;
     if let Some(kept_days) = create_within_days {
-        let lacking = missing_days(&spans, &batch.events[first..], kept_days);
-        if !lacking.is_empty() {
-            return Ok(ExportAttempt::Lacks(lacking));
+        let missing = missing_days(&spans, &batch.events[first..], kept_days);
+        if !missing.is_empty() {
+            return Ok(ExportAttempt::MissingPartitions(missing));
         }
     }
     copy(&tx, batch, first, &spans, bodies).await?;
@@ -117,7 +118,7 @@ async fn attempt(
 
 /// Returns the days of `events` that need a partition, within the retention and the days ahead, by the database
 /// server's time.
-fn missing_days(spans: &Spans, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
+fn missing_days(spans: &Partitions, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
     let today = Day::of(spans.now_ms);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
     let times = events.iter().map(|spooled| spooled.event.at_ms);
@@ -186,7 +187,7 @@ async fn copy(
     tx: &Transaction<'_>,
     batch: &Batch<'_>,
     first: usize,
-    spans: &Spans,
+    spans: &Partitions,
     bodies: &BatchBodies<'_>,
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first);

@@ -1,7 +1,7 @@
 //! Creates and drops the partitions of `agent_status_history`.
 //!
 //! There is one partition for each day (UTC). Partitions are created in advance, and for older events when they are
-//! needed. Partitions of other shapes, created by operators, are used but never changed.
+//! needed. Partitions that operators created with other bounds are used but never changed.
 
 use std::time::SystemTime;
 
@@ -33,10 +33,11 @@ FROM (VALUES (1)) AS clock LEFT JOIN (
 ORDER BY from_at NULLS FIRST";
 
 /// Settings under which bounds are printed in a fixed format.
-pub(super) const PLAIN: &str = "SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, YMD'";
+pub(super) const UTC_SETTINGS: &str =
+    "SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, YMD'";
 
 /// Time limit for a table lock, because other queries queue behind the request.
-const WAIT: &str = "SET LOCAL lock_timeout = '500ms'";
+const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '500ms'";
 
 /// A partition, from its first millisecond (inclusive) to its end (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,35 +58,35 @@ impl PartitionRange {
 
 /// All partitions, sorted by time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Spans {
+pub(super) struct Partitions {
     spans: Vec<PartitionRange>,
     has_default: bool,
     /// The database server's time, which determines the days for which partitions may be created.
     pub(super) now_ms: u64,
 }
 
-impl Spans {
-    /// Reads the partitions. Requires the settings in [`PLAIN`]. The result stays valid while the table is locked
-    /// against changes.
+impl Partitions {
+    /// Reads the partitions. Requires the settings in [`UTC_SETTINGS`]. The result stays valid while the table is
+    /// locked against changes.
     pub(super) async fn read(tx: &Transaction<'_>) -> Result<Self, Error> {
-        let mut all = Self::default();
+        let mut partitions = Self::default();
         for row in tx.query("partitions", BOUNDS, &[]).await? {
-            all.now_ms = days::millis(get(&row, 0)?);
+            partitions.now_ms = days::millis(get(&row, 0)?);
             let Some(name) = get(&row, 1)? else {
                 continue;
             };
             let bound = |at| get::<Option<SystemTime>>(&row, at).map(|at| at.map(days::millis));
             if get::<Option<bool>>(&row, 2)? == Some(true) {
-                all.has_default = true;
+                partitions.has_default = true;
                 continue;
             }
-            all.spans.push(PartitionRange {
+            partitions.spans.push(PartitionRange {
                 name,
                 from_ms: bound(3)?.unwrap_or(0),
                 to_ms: bound(4)?.unwrap_or(u64::MAX),
             });
         }
-        Ok(all)
+        Ok(partitions)
     }
 
     /// Returns whether no row can be stored at all.
@@ -170,15 +171,15 @@ pub(super) async fn ensure(
 
 async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
-    tx.batch("settings", PLAIN).await?;
-    if Spans::read(&tx).await?.overlaps(day) {
+    tx.batch("settings", UTC_SETTINGS).await?;
+    if Partitions::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
     let lock = "SELECT pg_advisory_xact_lock($1)";
     tx.query("partition_lock", lock, &[(&LOCK, Type::INT8)])
         .await?;
     // another node may have created it while this one waited for the lock
-    if Spans::read(&tx).await?.overlaps(day) {
+    if Partitions::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
     // create the table first and attach it then, so that readers and writers do not have to wait
@@ -197,7 +198,7 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
 pub(super) async fn drop_day(tx: &Transaction<'_>, day: Day) -> Result<(), Error> {
     let name = day.partition();
     let sql = format!(
-        "{WAIT}; ALTER TABLE agent_status_history DETACH PARTITION {name}; DROP TABLE {name}"
+        "{SET_LOCK_TIMEOUT}; ALTER TABLE agent_status_history DETACH PARTITION {name}; DROP TABLE {name}"
     );
     tx.batch("drop_partition", &sql).await
 }
@@ -206,15 +207,15 @@ pub(super) async fn drop_day(tx: &Transaction<'_>, day: Day) -> Result<(), Error
 mod tests {
     use super::*;
 
-    fn spans(bounds: &[(u64, u64)]) -> Spans {
+    fn spans(bounds: &[(u64, u64)]) -> Partitions {
         let span = |&(from_ms, to_ms): &(u64, u64)| PartitionRange {
             name: format!("p{from_ms}"),
             from_ms,
             to_ms,
         };
-        Spans {
+        Partitions {
             spans: bounds.iter().map(span).collect(),
-            ..Spans::default()
+            ..Partitions::default()
         }
     }
 
@@ -240,7 +241,7 @@ mod tests {
         }
         assert_eq!(spans(&[]).clamp_time(7), None);
         assert_eq!(spans(&[(0, u64::MAX)]).clamp_time(7), Some(7));
-        let default = Spans {
+        let default = Partitions {
             has_default: true,
             ..spans(&[])
         };

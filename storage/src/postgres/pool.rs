@@ -18,7 +18,7 @@ use super::reader::ReplicaMonitor;
 use super::{Error, Observer, ServerRole};
 
 /// How long a caller waits for a connection while all are in use.
-const FULL_AFTER: Duration = Duration::from_secs(5);
+const POOL_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a new connection, including name resolution, TLS and authentication.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for testing a connection before reuse.
@@ -84,7 +84,7 @@ pub(super) struct Server {
 pub struct Postgres {
     pub(super) primary: Server,
     pub(super) replica: Option<Server>,
-    pub(super) watched: ReplicaMonitor,
+    pub(super) replica_monitor: ReplicaMonitor,
 }
 
 impl std::fmt::Debug for Postgres {
@@ -111,7 +111,7 @@ impl Postgres {
             replica: replica
                 .map(|url| server(url, ServerRole::Replica))
                 .transpose()?,
-            watched: ReplicaMonitor::default(),
+            replica_monitor: ReplicaMonitor::default(),
         })
     }
 
@@ -160,7 +160,7 @@ impl Postgres {
 impl Server {
     fn new(url: &str, target: ServerRole, options: &Options) -> Result<Self, Error> {
         let connector = Connector::new(url, options.tls)?;
-        let pool = pool_of(&connector, options.max_pool_size);
+        let pool = build_pool(&connector, options.max_pool_size);
         Ok(Self {
             connector,
             pool,
@@ -218,10 +218,10 @@ impl Server {
     }
 }
 
-fn pool_of(connector: &Connector, size: u32) -> Pool {
+fn build_pool(connector: &Connector, size: u32) -> Pool {
     Pool::builder(connector.manager())
         .max_size(usize::try_from(size).unwrap_or(usize::MAX))
-        .wait_timeout(Some(FULL_AFTER))
+        .wait_timeout(Some(POOL_WAIT_TIMEOUT))
         .create_timeout(Some(CONNECT_TIMEOUT))
         .recycle_timeout(Some(RECYCLE_TIMEOUT))
         .runtime(Runtime::Tokio1)
@@ -289,7 +289,7 @@ impl PooledConnection {
     /// Fails if the server is unavailable or does not respond in time.
     pub async fn begin(&mut self, purpose: Purpose) -> Result<Transaction<'_>, Error> {
         let Self { object, usage } = self;
-        let client: &mut tokio_postgres::Client = object.as_mut().expect("until it is dropped");
+        let client: &mut tokio_postgres::Client = object.as_mut().expect("present until drop");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
         // after waiting for the lock of a cursor, its new value must be visible, regardless of the database default
@@ -329,7 +329,7 @@ impl PooledConnection {
         purpose: Purpose,
         sql: &str,
     ) -> Result<Vec<SimpleQueryMessage>, Error> {
-        let client = self.object.as_ref().expect("until it is dropped");
+        let client = self.object.as_ref().expect("present until drop");
         let query = client.simple_query(sql);
         self.usage
             .timed(name, purpose.statement_limit(), query)

@@ -180,11 +180,11 @@ pub async fn fleet_at(
     }
     let is_last = fleet.len() < limit;
     let next = fleet.last_key_value().map(|(agent, _)| *agent);
-    let known = fleet.into_iter().filter(|(_, events)| !events.is_empty());
-    let past = known.map(|(agent, mut items)| {
+    let with_events = fleet.into_iter().filter(|(_, events)| !events.is_empty());
+    let snapshots = with_events.map(|(agent, mut items)| {
         items.sort_by_key(|(lineage, item)| (*lineage, item.fence, item.position));
         let items = items.into_iter().map(|(_, item)| item).collect();
         AgentSnapshot { agent, items }
     });
-    Ok((past.collect(), next.filter(|_| !is_last)))
+    Ok((snapshots.collect(), next.filter(|_| !is_last)))
 }

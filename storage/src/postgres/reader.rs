@@ -120,7 +120,7 @@ impl Postgres {
         // query the primary first, so that its later writes do not count as lag
         let primary = wal_position(&self.primary).await;
         let replica_position = wal_position(replica).await;
-        let mut check = self.watched.0.lock();
+        let mut check = self.replica_monitor.0.lock();
         let new_state = check.evaluate(now, primary, replica_position);
         if new_state != check.replica {
             tracing::info!(
@@ -136,7 +136,7 @@ impl Postgres {
 
     /// Returns the state of the replica at the last check.
     pub fn replica(&self) -> ReplicaState {
-        self.watched.0.lock().replica
+        self.replica_monitor.0.lock().replica
     }
 
     /// Returns a connection for read queries: to the replica while it is up to date, otherwise to the primary. If
@@ -162,8 +162,8 @@ impl Postgres {
                         is_fresh: state == ReplicaState::Fresh,
                     }),
                     None => {
-                        // the next check finds out more
-                        self.watched.0.lock().replica = ReplicaState::Unreachable;
+                        // the next check determines the actual state
+                        self.replica_monitor.0.lock().replica = ReplicaState::Unreachable;
                         self.primary().await.map(fresh)
                     }
                 }

@@ -20,7 +20,7 @@ const LOCATED_BODIES_MAX: usize = 8;
 pub(super) struct BatchBodies<'a> {
     events: &'a [Spooled],
     must_escape: Vec<bool>,
-    found: usize,
+    rejections: usize,
 }
 
 impl<'a> BatchBodies<'a> {
@@ -28,7 +28,7 @@ impl<'a> BatchBodies<'a> {
         Self {
             events,
             must_escape: vec![false; events.len()],
-            found: 0,
+            rejections: 0,
         }
     }
 
@@ -58,9 +58,9 @@ impl<'a> BatchBodies<'a> {
         if !error.is_about_data() || self.must_escape.iter().all(|must_escape| *must_escape) {
             return Err(error);
         }
-        self.found += 1;
+        self.rejections += 1;
         match self.find_rejected_body(connection).await? {
-            Some(at) if self.found <= LOCATED_BODIES_MAX => self.must_escape[at] = true,
+            Some(at) if self.rejections <= LOCATED_BODIES_MAX => self.must_escape[at] = true,
             Some(_) | None => self.must_escape.fill(true),
         }
         Ok(())

@@ -7,7 +7,7 @@ use tokio_postgres::types::Type;
 
 use super::days::{self, Day};
 use super::lease::{self, LeaseFence};
-use super::partitions::{self, PLAIN, Spans};
+use super::partitions::{self, Partitions, UTC_SETTINGS};
 use super::rows::Parameter;
 use super::{Error, PooledConnection, Purpose, Transaction};
 
@@ -93,7 +93,7 @@ pub async fn sweep(
     periods: RetentionPeriods,
 ) -> Result<DeletedCounts, Error> {
     let tx = begin_fenced(connection, lease_fence).await?;
-    let spans = Spans::read(&tx).await?;
+    let spans = Partitions::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so the earlier of the two clocks counts
     let now_ms = periods.now_ms.min(spans.now_ms);
@@ -139,7 +139,7 @@ async fn begin_fenced(
     lease_fence: LeaseFence,
 ) -> Result<Transaction<'_>, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
-    tx.batch("settings", PLAIN).await?;
+    tx.batch("settings", UTC_SETTINGS).await?;
     lease::record_fence(&tx, lease_fence).await?;
     Ok(tx)
 }
@@ -148,7 +148,7 @@ async fn begin_fenced(
 async fn drop_partitions(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (spans, oldest): (&Spans, Day),
+    (spans, oldest): (&Partitions, Day),
     swept: &mut DeletedCounts,
 ) -> Result<(), Error> {
     let mut old = spans

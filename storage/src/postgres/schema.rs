@@ -128,9 +128,9 @@ struct MigrationSession<'a> {
 impl<'a> MigrationSession<'a> {
     /// Connects, and checks that no pooler assigns another backend to each transaction.
     ///
-    /// An idle pooler assigns the same backend to the same client again, so querying the backend twice proves
-    /// nothing. But it also assigns that backend to the next client. While a second connection is in a transaction,
-    /// the backend of the first one is therefore either in use by the second, or really dedicated.
+    /// Querying the backend twice proves nothing, because an idle pooler assigns the same backend again. The check
+    /// therefore starts a transaction on a second connection. Behind a pooler, either that connection gets the first
+    /// connection's backend, or the first connection's backend changes.
     async fn open(connector: &'a Connector) -> Result<Self, Error> {
         let client = with_timeout(connector, "connect", connector.connect()).await?;
         let mut session = Self {

@@ -25,11 +25,11 @@ const NUMBER_CHARS_MAX: usize = 100;
 const EXPONENT_MAX: usize = 200;
 
 /// The key of the escaped form.
-const MARK: &str = "escaped";
+const ESCAPED_KEY: &str = "escaped";
 
 /// Returns the body in a form that JSONB can store.
 pub fn storable(body: &str) -> Cow<'_, str> {
-    if fits(body) && !has_key(body, MARK) {
+    if fits(body) && !has_key(body, ESCAPED_KEY) {
         Cow::Borrowed(body)
     } else {
         Cow::Owned(escaped(body, None))
@@ -61,7 +61,7 @@ pub(super) fn escaped(body: &str, at: Option<&str>) -> String {
     if let Some(at) = at {
         let _ = write!(text, "\"at\":\"{at}\",");
     }
-    let _ = write!(text, "\"{MARK}\":\"");
+    let _ = write!(text, "\"{ESCAPED_KEY}\":\"");
     let mut units = [0_u16; 2];
     for c in body.chars() {
         match c {
@@ -93,7 +93,7 @@ struct Escaped {
 
 /// Returns the original body of a row that was escaped. It stays escaped if JSON parsers could not read the original.
 pub(super) fn restored(row: String) -> String {
-    if !row.contains(MARK) {
+    if !row.contains(ESCAPED_KEY) {
         return row;
     }
     let Ok(Escaped { escaped, at }) = serde_json::from_str(&row) else {
@@ -222,19 +222,19 @@ mod tests {
             &format!("{{\"a\":{}}}", "1".repeat(NUMBER_CHARS_MAX + 1)),
             &deep(DEPTH_MAX + 1),
         ] {
-            let kept = storable(body);
+            let stored = storable(body);
             assert!(
-                kept.starts_with(r#"{"escaped":""#) && kept.is_ascii(),
+                stored.starts_with(r#"{"escaped":""#) && stored.is_ascii(),
                 "{body}"
             );
-            assert!(fits(&kept), "{kept}");
-            let value: serde_json::Value = serde_json::from_str(&kept).unwrap();
+            assert!(fits(&stored), "{stored}");
+            let value: serde_json::Value = serde_json::from_str(&stored).unwrap();
             assert_eq!(value.as_object().unwrap().len(), 1);
-            let (was, is): (serde_json::Value, serde_json::Value) = (
+            let (original, round_trip): (serde_json::Value, serde_json::Value) = (
                 serde_json::from_str(body).unwrap_or_default(),
-                serde_json::from_str(&restored(kept.into_owned())).unwrap_or_default(),
+                serde_json::from_str(&restored(stored.into_owned())).unwrap_or_default(),
             );
-            assert_eq!(was, is);
+            assert_eq!(original, round_trip);
         }
     }
 
@@ -249,18 +249,21 @@ mod tests {
             "1e99999999999999999999",
             &deep(10_000),
         ] {
-            let kept = storable(body).into_owned();
-            assert!(kept.starts_with(r#"{"escaped":""#), "{body}");
-            assert_eq!(restored(kept.clone()), kept);
+            let stored = storable(body).into_owned();
+            assert!(stored.starts_with(r#"{"escaped":""#), "{body}");
+            assert_eq!(restored(stored.clone()), stored);
         }
     }
 
     /// This is almost valid JSON, and it is restored to valid JSON.
     #[test]
     fn an_unescaped_control_character_is_escaped() {
-        let kept = storable("{\"a\":\"\0\"}").into_owned();
-        assert!(fits(&kept) && kept.starts_with(r#"{"escaped":""#), "{kept}");
-        assert_eq!(restored(kept), r#"{"a":"\u0000"}"#);
+        let stored = storable("{\"a\":\"\0\"}").into_owned();
+        assert!(
+            fits(&stored) && stored.starts_with(r#"{"escaped":""#),
+            "{stored}"
+        );
+        assert_eq!(restored(stored), r#"{"a":"\u0000"}"#);
     }
 
     #[test]
@@ -270,12 +273,12 @@ mod tests {
         assert_eq!(with_time("{}", at), format!("{{{time}}}"));
         assert_eq!(with_time(r#"{"a":1} "#, at), format!(r#"{{"a":1,{time}}}"#));
         for body in [r#"{"at":"then"}"#, r#"{"a":"\u0000"}"#, "[1]", "nothing"] {
-            let kept = with_time(body, at);
+            let stored = with_time(body, at);
             assert!(
-                kept.starts_with(&format!(r#"{{{time},"escaped":""#)),
-                "{kept}"
+                stored.starts_with(&format!(r#"{{{time},"escaped":""#)),
+                "{stored}"
             );
-            assert_eq!(restored(kept.clone()), kept);
+            assert_eq!(restored(stored.clone()), stored);
         }
     }
 }

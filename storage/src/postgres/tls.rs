@@ -37,8 +37,8 @@ pub enum SslSetting {
 
 impl SslSetting {
     /// Parses a value of `postgres.tls` or of `sslmode` in a URL.
-    pub fn from_name(word: &str) -> Option<Self> {
-        match word {
+    pub fn from_name(name: &str) -> Option<Self> {
+        match name {
             "disable" => Some(Self::Disable),
             "require" => Some(Self::Require),
             "verify-ca" => Some(Self::VerifyCa),
@@ -67,14 +67,14 @@ pub(super) fn settings(
     authorities: Option<&Authorities>,
 ) -> Result<Option<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let known = authorities.unwrap_or(&Authorities::System);
+    let trusted = authorities.unwrap_or(&Authorities::System);
     let verifier: Arc<dyn ServerCertVerifier> = match (mode, authorities) {
         (SslSetting::Disable, _) => return Ok(None),
-        (SslSetting::Require, None) => Arc::new(Unchecked(Arc::clone(&provider))),
+        (SslSetting::Require, None) => Arc::new(AcceptAnyCertificate(Arc::clone(&provider))),
         (SslSetting::Require | SslSetting::VerifyCa, _) => {
-            Arc::new(AnyName(verifier(known, &provider)?))
+            Arc::new(IgnoreHostName(verifier(trusted, &provider)?))
         }
-        (SslSetting::VerifyFull, _) => verifier(known, &provider)?,
+        (SslSetting::VerifyFull, _) => verifier(trusted, &provider)?,
     };
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
     let settings = ClientConfig::builder_with_provider(provider)
@@ -130,9 +130,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
 /// Accepts every server certificate, as the mode `require` does. This protects against eavesdropping, but not against
 /// a man in the middle.
 #[derive(Debug)]
-struct Unchecked(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Unchecked {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -179,9 +179,9 @@ impl ServerCertVerifier for Unchecked {
 
 /// Verifies the certificate chain but ignores the host name. This relies on the name being checked last.
 #[derive(Debug)]
-struct AnyName(Arc<dyn ServerCertVerifier>);
+struct IgnoreHostName(Arc<dyn ServerCertVerifier>);
 
-impl ServerCertVerifier for AnyName {
+impl ServerCertVerifier for IgnoreHostName {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -58,7 +58,7 @@ impl Writer {
     }
 
     /// Waits until everything staged is written and flushed.
-    fn written(&self) {
+    fn wait_until_written(&self) {
         self.rows.shared.waiting.lock().urgent = true;
         while !self.rows.shared.waiting.lock().segments.is_empty() {
             assert_eq!(self.rows.shared.waiting.lock().failed, None);
@@ -69,7 +69,7 @@ impl Writer {
         self.rows.shared.flusher.wait().expect("flushed");
     }
 
-    fn body(&mut self, n: u16) -> (ConfigHash, Applied) {
+    fn stage_body(&mut self, n: u16) -> (ConfigHash, Applied) {
         let mut hash = [0; 32];
         hash[..2].copy_from_slice(&n.to_be_bytes());
         let hash = ConfigHash(hash);
@@ -77,7 +77,7 @@ impl Writer {
             hash,
             part: 0,
             parts: 1,
-            bytes: vec![u8::try_from(n % 251).expect("small"); 100].into(),
+            bytes: vec![u8::try_from(n % 251).expect("fits the type"); 100].into(),
         }));
         (hash, staged)
     }
@@ -91,7 +91,7 @@ fn many_large_rows_are_written_in_several_batches() {
     for n in 0..30_u16 {
         let name: Arc<str> = format!("configuration-{n}").into();
         for version in 0..18 {
-            let (hash, _) = writer.body(n * 18 + version);
+            let (hash, _) = writer.stage_body(n * 18 + version);
             let file = |name: u32| FileMeta {
                 name: format!("{name}-{}", "x".repeat(80)).into(),
                 content_type: "".into(),
@@ -110,8 +110,8 @@ fn many_large_rows_are_written_in_several_batches() {
     for key in &all {
         writer.stage(vec![key.clone()], Vec::new());
     }
-    writer.written();
-    let loaded = writer.rows.load().expect("whole");
+    writer.wait_until_written();
+    let loaded = writer.rows.load().expect("readable");
     assert_eq!(
         Fleet::load(loaded.rows.into_iter()).expect("a fleet"),
         writer.fleet
@@ -122,19 +122,19 @@ fn many_large_rows_are_written_in_several_batches() {
 fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let kv = CrashKv::default();
     let mut writer = writer(&kv, ignore_errors());
-    let (hash, staged) = writer.body(7);
+    let (hash, staged) = writer.stage_body(7);
     let key = RowKey::BodyPart(hash, 0);
     let bytes = || Some(Row::BodyPart(vec![7; 100].into()));
     writer.stage(staged.dirty, staged.puts);
     assert_eq!(writer.rows.read(&key).expect("read"), bytes());
-    writer.written();
+    writer.wait_until_written();
     while !writer.rows.shared.waiting.lock().puts.is_empty() {
         std::thread::yield_now();
     }
     assert_eq!(writer.rows.read(&key).expect("read"), bytes());
     writer.stage(Vec::new(), vec![(key.clone(), None)]);
     assert_eq!(writer.rows.read(&key).expect("read"), None);
-    writer.written();
+    writer.wait_until_written();
     assert_eq!(writer.rows.read(&key).expect("read"), None);
 }
 
@@ -144,10 +144,15 @@ fn rows_that_cannot_be_written_are_fatal() {
     let (notifier, receiver) = sync_channel(1);
     let fatal: Fatal = Arc::new(move |error| drop(notifier.send(error.to_string())));
     let mut writer = writer(&kv, fatal);
-    let (_, staged) = writer.body(1);
+    let (_, staged) = writer.stage_body(1);
     kv.fail();
     writer.stage(staged.dirty, staged.puts);
-    assert!(receiver.recv().expect("told").contains("the disk fails"));
+    assert!(
+        receiver
+            .recv()
+            .expect("the failure is reported")
+            .contains("the disk fails")
+    );
 }
 
 #[test]
@@ -171,15 +176,15 @@ fn waiting_rows_are_bounded() {
 fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let kv = CrashKv::default();
     let mut writer = writer(&kv, ignore_errors());
-    let (_, staged) = writer.body(1);
+    let (_, staged) = writer.stage_body(1);
     writer.stage(staged.dirty, staged.puts);
-    writer.written();
-    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("small");
+    writer.wait_until_written();
+    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encodes");
     let mut ops = Vec::new();
     parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("fits");
     kv.batch(ops).expect("written");
-    let again = writer_on(&kv);
-    let loaded = again.load().expect("whole");
+    let reopened = reopen_rows(&kv);
+    let loaded = reopened.load().expect("readable");
     assert_eq!(
         Fleet::load(loaded.rows.into_iter()).expect("a fleet"),
         writer.fleet
@@ -188,6 +193,6 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     assert!(left.is_empty());
 }
 
-fn writer_on(kv: &CrashKv) -> Arc<Rows> {
+fn reopen_rows(kv: &CrashKv) -> Arc<Rows> {
     writer(kv, ignore_errors()).rows
 }

@@ -30,14 +30,14 @@ use tokio::task::JoinSet;
 /// Time limit for a condition, generous enough for a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Lifetime of a node's liveness in these tests, longer than a busy machine may pause.
-const TTL: Duration = Duration::from_secs(10);
+/// Duration of the liveness lease in these tests. It is longer than any pause of a busy machine.
+const LIVENESS_TTL: Duration = Duration::from_secs(10);
 
 /// Delay of a slow connection. Heartbeats still arrive in time.
-const SLOW: Duration = Duration::from_millis(30);
+const SLOW_DELAY: Duration = Duration::from_millis(30);
 
 /// Small limits, so that a stopped node soon needs a snapshot.
-const LOG: LogLimits = LogLimits {
+const LOG_LIMITS: LogLimits = LogLimits {
     bytes: u64::MAX,
     entries: 64,
 };
@@ -55,13 +55,13 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     );
 }
 
-/// The reachable nodes.
+/// The nodes of a test, and the faults of their connections.
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     nodes: Mutex<BTreeMap<NodeId, Consensus>>,
     cut: Mutex<BTreeSet<NodeId>>,
     slow: Mutex<BTreeSet<NodeId>>,
-    began: TestClock,
+    started_at: TestClock,
 }
 
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Default for TestClock {
 
 /// The network from the point of view of one node.
 #[derive(Debug)]
-struct From {
+struct NodeNetwork {
     cluster: Arc<Cluster>,
     node: NodeId,
 }
@@ -88,7 +88,7 @@ fn round_trip<T: Serialize + DeserializeOwned>(message: &T) -> io::Result<T> {
     )
 }
 
-impl PeerNetwork for From {
+impl PeerNetwork for NodeNetwork {
     fn call(
         &self,
         target: NodeId,
@@ -97,16 +97,16 @@ impl PeerNetwork for From {
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let (cluster, from) = (self.cluster.clone(), self.node);
         Box::pin(async move {
-            let reached = cluster.reached(from, target)?;
+            let receiver = cluster.reach(from, target)?;
             if cluster.slow.lock().contains(&target) {
                 let bytes = encode_message(EnvelopeKind::PeerCall, &request)?.len();
-                tokio::time::sleep(SLOW + Duration::from_micros(bytes as u64)).await;
+                tokio::time::sleep(SLOW_DELAY + Duration::from_micros(bytes as u64)).await;
             }
             let request = round_trip(&request)?;
-            let response = reached.handle(from, request).await;
+            let response = receiver.handle(from, request).await;
             // the connection may be cut before the response arrives
             cluster
-                .reached(from, target)
+                .reach(from, target)
                 .map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
             round_trip(&response)
         })
@@ -118,13 +118,13 @@ impl Cluster {
         Arc::default()
     }
 
-    fn reached(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
+    fn reach(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
         let cut = self.cut.lock();
         let nodes = self.nodes.lock();
-        let reached = nodes
+        let receiver = nodes
             .get(&target)
             .filter(|_| !cut.contains(&from) && !cut.contains(&target));
-        reached
+        receiver
             .cloned()
             .ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     /// Delays messages to a node from now on, and limits them to 1 MB/s.
-    pub(crate) fn slow(&self, node: NodeId) {
+    pub(crate) fn slow_down(&self, node: NodeId) {
         self.slow.lock().insert(node);
     }
 
@@ -157,15 +157,15 @@ impl Cluster {
         let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
         let rows =
             Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
-        let node = Arc::new(Node {
-            began: self.began.0,
+        let node = Arc::new(NodeHooks {
+            started_at: self.started_at.0,
             replaced: AtomicU64::new(0),
             ahead_ms: AtomicU64::new(0),
         });
-        let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG);
+        let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG_LIMITS);
         config.begin = begin;
-        config.liveness_ttl = TTL;
-        config.network = Arc::new(From {
+        config.liveness_ttl = LIVENESS_TTL;
+        config.network = Arc::new(NodeNetwork {
             cluster: self.clone(),
             node: id,
         });
@@ -188,14 +188,14 @@ impl Cluster {
 
 /// The effects that a node receives, and its clocks.
 #[derive(Debug)]
-struct Node {
-    began: tokio::time::Instant,
+struct NodeHooks {
+    started_at: tokio::time::Instant,
     replaced: AtomicU64,
     /// How far its wall clock is ahead.
     ahead_ms: AtomicU64,
 }
 
-impl EffectSink for Node {
+impl EffectSink for NodeHooks {
     fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
 
     fn replaced(&self, _index: u64) {
@@ -203,13 +203,13 @@ impl EffectSink for Node {
     }
 }
 
-impl Timings for Node {
+impl Timings for NodeHooks {
     fn proposed(&self, _took: Duration) {}
 }
 
-impl Clock for Node {
+impl Clock for NodeHooks {
     fn boot_ms(&self) -> u64 {
-        1 + u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        1 + u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -221,7 +221,7 @@ impl Clock for Node {
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     consensus: Consensus,
-    node: Arc<Node>,
+    node: Arc<NodeHooks>,
     _tasks: JoinSet<()>,
 }
 

@@ -41,7 +41,7 @@ fn hash(n: u64) -> ConfigHash {
 }
 
 /// Returns the number of parts of a body and the size of each part. Bodies have 100 bytes to 1 MiB.
-fn shape(n: u64) -> (u16, usize) {
+fn body_layout(n: u64) -> (u16, usize) {
     match n % 8 {
         0 => (4, 256 * 1024),
         1 => (2, 200_000),
@@ -53,13 +53,13 @@ fn shape(n: u64) -> (u16, usize) {
     }
 }
 
-/// Returns the content of a body part, which depends only on its name.
+/// Returns the content of a body part, which depends only on the hash and the part number.
 pub(crate) fn part(hash: ConfigHash, part: u16) -> Vec<u8> {
     let n = u64::from_be_bytes(hash.0[..8].try_into().unwrap_or_default());
-    let (_, bytes) = shape(n);
-    let mut all = format!("{n}-{part} ").into_bytes().repeat(bytes / 4 + 1);
-    all.truncate(bytes);
-    all
+    let (_, bytes) = body_layout(n);
+    let mut content = format!("{n}-{part} ").into_bytes().repeat(bytes / 4 + 1);
+    content.truncate(bytes);
+    content
 }
 
 fn uid(n: u64) -> InstanceUid {
@@ -69,7 +69,7 @@ fn uid(n: u64) -> InstanceUid {
 fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
     let n = rng.below(BODIES);
     let node = NodeId(1);
-    let Some(known) = fleet.node(node) else {
+    let Some(registered) = fleet.node(node) else {
         let text = || "node".into();
         return Proposal::RegisterNode(RegisterNode {
             node,
@@ -81,7 +81,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
     };
     match rng.below(8) {
         0..3 => {
-            let (parts, _) = shape(n);
+            let (parts, _) = body_layout(n);
             let part_number = u16::try_from(rng.below(u64::from(parts))).unwrap_or(0);
             Proposal::StageBody(StageBody {
                 hash: hash(n),
@@ -125,8 +125,8 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             };
             Proposal::NodeBatch(NodeBatch {
                 node,
-                epoch: known.epoch,
-                number: known.batch + 1,
+                epoch: registered.epoch,
+                number: registered.batch + 1,
                 agents_max: 1_000,
                 ops: (n..n + 1 + rng.below(60)).map(claim).collect(),
             })

@@ -45,11 +45,11 @@ fn log_id(term: u64, index: u64) -> LogIdOf<TypeConfig> {
     LogIdOf::<TypeConfig>::new(leader, index)
 }
 
-/// Something that was acknowledged and must survive crashes from one moment until another.
+/// Acknowledged data that must survive any crash between the moments `from` and `until`.
 struct Guarantee {
     from: usize,
     until: usize,
-    what: GuaranteedData,
+    content: GuaranteedData,
 }
 
 enum GuaranteedData {
@@ -71,7 +71,7 @@ struct World {
 
 /// A process that uses the disk.
 struct Node {
-    tape: RecordingDisk,
+    disk: RecordingDisk,
     log: Log,
     rows: Arc<Rows>,
     machine: StateMachine,
@@ -81,29 +81,29 @@ struct Node {
 }
 
 impl World {
-    fn guarantee(&mut self, node: &Node, what: GuaranteedData) {
+    fn guarantee(&mut self, node: &Node, content: GuaranteedData) {
         self.guarantees.push(Guarantee {
-            from: node.tape.moment(),
+            from: node.disk.moment(),
             until: usize::MAX,
-            what,
+            content,
         });
     }
 
     /// Returns what must survive a crash at `moment`.
     fn guaranteed_at(&self, moment: usize) -> impl Iterator<Item = &GuaranteedData> {
-        let counts =
+        let applies =
             move |guarantee: &&Guarantee| guarantee.from <= moment && moment < guarantee.until;
         self.guarantees
             .iter()
-            .filter(counts)
-            .map(|guarantee| &guarantee.what)
+            .filter(applies)
+            .map(|guarantee| &guarantee.content)
     }
 }
 
 /// Starts a node on the disk after a crash, and checks its content.
 async fn start(world: &mut World, crashed_disk: CrashKv, moment: usize) -> Node {
-    let tape = RecordingDisk::new(crashed_disk);
-    let kv: Arc<dyn Kv> = Arc::new(tape.clone());
+    let disk = RecordingDisk::new(crashed_disk);
+    let kv: Arc<dyn Kv> = Arc::new(disk.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
     let rows = Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("starts");
@@ -123,19 +123,19 @@ async fn start(world: &mut World, crashed_disk: CrashKv, moment: usize) -> Node 
     let found = log
         .try_get_log_entries(purged + 1..last + 1)
         .await
-        .expect("whole");
-    assert_eq!(found.len() as u64, last - purged, "a hole");
+        .expect("readable");
+    assert_eq!(found.len() as u64, last - purged, "the log has a gap");
     for entry in &found {
-        let known = world.written.get(&entry.index());
+        let appended = world.written.get(&entry.index());
         assert!(
-            known.is_some_and(|known| known.contains(entry)),
-            "never appended"
+            appended.is_some_and(|appended| appended.contains(entry)),
+            "the entry was never appended"
         );
     }
     check_guarantees(world, moment, &mut log, (purged, applied), &found).await;
     let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
     let mut node = Node {
-        tape,
+        disk,
         log,
         rows,
         machine,
@@ -177,8 +177,8 @@ async fn check_guarantees(
         .await
         .expect("read")
         .map_or(0, |vote| vote.leader_id.term);
-    for promised in world.guaranteed_at(moment) {
-        match promised {
+    for guaranteed in world.guaranteed_at(moment) {
+        match guaranteed {
             GuaranteedData::Entry(entry) if entry.index() > purged => {
                 assert!(found.contains(&**entry), "lost entry {}", entry.index());
             }
@@ -200,7 +200,7 @@ fn check_bodies(node: &Node) {
             let row = node
                 .rows
                 .read(&RowKey::BodyPart(hash, part))
-                .expect("whole");
+                .expect("readable");
             assert_eq!(row, Some(Row::BodyPart(entries::part(hash, part).into())));
         }
     }
@@ -208,15 +208,15 @@ fn check_bodies(node: &Node) {
 
 async fn apply(world: &mut World, node: &mut Node, entries: Vec<Entry>) {
     for entry in &entries {
-        if let EntryPayload::Normal(entry_of_ours) = &entry.payload {
-            node.fleet.apply(entry.index(), entry_of_ours);
+        if let EntryPayload::Normal(fleet_entry) = &entry.payload {
+            node.fleet.apply(entry.index(), fleet_entry);
         }
         node.applied = entry.index();
         world.fleets.insert(node.applied, node.fleet.clone());
     }
-    let all = entries.into_iter().map(|entry| Ok((entry, None)));
-    let applied = node.machine.apply(futures_util::stream::iter(all)).await;
-    applied.expect("memory alone");
+    let items = entries.into_iter().map(|entry| Ok((entry, None)));
+    let applied = node.machine.apply(futures_util::stream::iter(items)).await;
+    applied.expect("entries are applied");
 }
 
 /// Returns new entries for the end of the log, each generated for the fleet after the previous one.
@@ -258,9 +258,9 @@ async fn append(world: &mut World, node: &mut Node, entries: &[Entry], wait: boo
 
 /// Removes entries that no quorum has stored.
 async fn truncate(world: &mut World, node: &mut Node) {
-    let (now, applied) = (node.tape.moment(), node.applied);
+    let (now, applied) = (node.disk.moment(), node.applied);
     for guarantee in &mut world.guarantees {
-        if matches!(&guarantee.what, GuaranteedData::Entry(entry) if entry.index() > applied) {
+        if matches!(&guarantee.content, GuaranteedData::Entry(entry) if entry.index() > applied) {
             guarantee.until = guarantee.until.min(now);
         }
     }
@@ -358,16 +358,16 @@ async fn run(seed: u64) {
     let mut moment = usize::MAX;
     for _ in 0..PROCESSES {
         let mut node = start(&mut world, crashed_disk, moment).await;
-        let mut before = node.tape.moment();
+        let mut before = node.disk.moment();
         for _ in 0..1 + rng.below(12) {
-            before = node.tape.moment();
+            before = node.disk.moment();
             step(&mut world, &mut node, &mut rng).await;
         }
         // crash somewhere in the last step, or at its end
-        let during = (node.tape.moment() - before) as u64;
-        moment = before + usize::try_from(rng.below(during + 1)).expect("small");
-        let survives = u8::try_from(rng.below(256)).expect("small");
-        crashed_disk = node.tape.crash(moment, survives);
+        let step_events = (node.disk.moment() - before) as u64;
+        moment = before + usize::try_from(rng.below(step_events + 1)).expect("fits the type");
+        let surviving_share = u8::try_from(rng.below(256)).expect("fits the type");
+        crashed_disk = node.disk.crash(moment, surviving_share);
     }
     start(&mut world, crashed_disk, moment).await;
 }
@@ -385,9 +385,9 @@ fn a_crash_loses_no_acknowledged_write() {
         .and_then(|seed| seed.parse().ok());
     let seeds = fixed_seed.map_or(0..40, |seed: u64| seed..seed + 1);
     for seed in seeds {
-        let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             runtime.block_on(Runtime::scope(seed, run(seed)));
         }));
-        assert!(ran.is_ok(), "AMPORA_SEED={seed} repeats this run");
+        assert!(result.is_ok(), "AMPORA_SEED={seed} repeats this run");
     }
 }

@@ -15,68 +15,70 @@ enum Event {
 /// The disk. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingDisk {
-    began: CrashKv,
-    now: CrashKv,
+    initial: CrashKv,
+    current: CrashKv,
     events: Arc<Mutex<Vec<Event>>>,
 }
 
 impl RecordingDisk {
-    /// Creates a disk with the content of `began`.
-    pub(crate) fn new(began: CrashKv) -> Self {
+    /// Creates a disk with the content of `initial`.
+    pub(crate) fn new(initial: CrashKv) -> Self {
         Self {
-            now: began.after_crash(0),
-            began,
+            current: initial.after_crash(0),
+            initial,
             events: Arc::default(),
         }
     }
 
-    /// Returns the current moment.
+    /// Returns the current moment, which is the number of batches and flushes so far.
     pub(crate) fn moment(&self) -> usize {
         self.events.lock().len()
     }
 
-    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before, and `survives`/255 of
-    /// the batches since the last flush.
-    pub(crate) fn crash(&self, moment: usize, survives: u8) -> CrashKv {
+    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before, and
+    /// `surviving_share`/255 of the batches since the last flush.
+    pub(crate) fn crash(&self, moment: usize, surviving_share: u8) -> CrashKv {
         let events = self.events.lock();
         let past = &events[..moment];
         let flush = past.iter().rposition(|event| matches!(event, Event::Flush));
         let flushed = flush.map_or(0, |at| at + 1);
-        let kept = flushed + (moment - flushed) * usize::from(survives) / 255;
-        let left = self.began.after_crash(0);
+        let kept = flushed + (moment - flushed) * usize::from(surviving_share) / 255;
+        let crashed = self.initial.after_crash(0);
         for event in &past[..kept] {
             if let Event::Batch(ops) = event {
-                left.batch(ops.clone()).expect("the batch was valid before");
+                crashed
+                    .batch(ops.clone())
+                    .expect("the batch was valid before");
             }
         }
-        left.flush().expect("a memory store flushes");
-        left
+        crashed.flush().expect("a memory store flushes");
+        crashed
     }
 }
 
 impl Kv for RecordingDisk {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.now.get(key)
+        self.current.get(key)
     }
 
     fn range(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Pair>> {
-        self.now.range(from, to, limit)
+        self.current.range(from, to, limit)
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Pair>> {
-        self.now.last(from, to)
+        self.current.last(from, to)
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
         let mut events = self.events.lock();
-        self.now.batch(ops.clone())?;
+        self.current.batch(ops.clone())?;
         events.push(Event::Batch(ops));
         Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
         let mut events = self.events.lock();
-        self.now.flush()?;
+        self.current.flush()?;
         events.push(Event::Flush);
         Ok(())
     }

@@ -65,16 +65,16 @@ fn check_backup(name: &str, feature_level: u16) {
         });
         rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     }
-    let (mut writer, mut bytes) = Writer::begin(&header).expect("small");
+    let (mut writer, mut bytes) = Writer::begin(&header).expect("encodes");
     for (key, row) in &rows {
-        assert_eq!(writer.row(key, row).expect("small"), None);
+        assert_eq!(writer.row(key, row).expect("encodes"), None);
     }
-    bytes.extend(writer.end().expect("small"));
+    bytes.extend(writer.end().expect("encodes"));
     check_bytes(FILE, name, &bytes);
 
-    let kept = hex::decode(&lines(FILE)[name]).expect("hex");
-    let mut reader = Reader::open(kept.as_slice()).expect("an old backup can be read");
+    let golden = hex::decode(&lines(FILE)[name]).expect("hex");
+    let mut reader = Reader::open(golden.as_slice()).expect("an old backup can be read");
     assert_eq!(*reader.header(), header);
-    assert_eq!(reader.rows().expect("whole"), Some(rows));
-    assert_eq!(reader.rows().expect("whole"), None);
+    assert_eq!(reader.rows().expect("readable"), Some(rows));
+    assert_eq!(reader.rows().expect("readable"), None);
 }

@@ -42,13 +42,13 @@ fn the_spool_format_is_unchanged() {
     let kv = CrashKv::default();
     let limits = SpoolLimits::default();
     let spool = Spool::open(Arc::new(kv.clone()), NodeId(9), STREAM, limits).expect("opens");
-    spool.append(&events(), &[document()]).expect("kept");
-    spool.sent(STREAM, 1).expect("kept");
-    spool.sending(STREAM, 3).expect("kept");
+    spool.append(&events(), &[document()]).expect("appended");
+    spool.sent(STREAM, 1).expect("stored");
+    spool.sending(STREAM, 3).expect("stored");
     let mut names = Vec::new();
     for (at, (key, value)) in kv.range(b"a", b"z", 999).expect("read").iter().enumerate() {
         let name = format!("{}.{at:02}", char::from(key[0]));
-        let length = [u8::try_from(key.len()).expect("short")];
+        let length = [u8::try_from(key.len()).expect("fits into u8")];
         check_bytes(FILE, &name, &[&length[..], key, value].concat());
         names.push(name);
     }
@@ -71,10 +71,10 @@ fn an_old_spool_can_be_opened() {
     assert!(open(STREAM).is_err(), "a stream ID can only be used once");
     let spool = open(StreamId(2)).expect("opens");
     let read = spool.read(STREAM, 0, 99, usize::MAX).expect("read");
-    let read: Vec<Event> = read.into_iter().map(|one| one.event).collect();
+    let read: Vec<Event> = read.into_iter().map(|spooled| spooled.event).collect();
     assert_eq!(read, events());
-    let kept = spool.document(document().hash).expect("read");
-    assert_eq!(kept, Some(document()));
+    let stored = spool.document(document().hash).expect("read");
+    assert_eq!(stored, Some(document()));
     let query = Query {
         agent: events()[0].agent,
         since_ms: None,
@@ -92,7 +92,7 @@ fn an_old_spool_can_be_opened() {
     assert_eq!(found, bodies, "newest first");
     spool.trim(STREAM, 7).expect("removed");
     assert_eq!((spool.bytes(), spool.events()), (0, 0));
-    let left = kv.range(b"a", b"z", 99).expect("read");
-    let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
-    assert_eq!(left, *b"ins", "the current stream and the totals");
+    let remaining = kv.range(b"a", b"z", 99).expect("read");
+    let remaining: Vec<u8> = remaining.into_iter().map(|(key, _)| key[0]).collect();
+    assert_eq!(remaining, *b"ins", "the current stream and the totals");
 }

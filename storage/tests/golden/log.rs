@@ -69,20 +69,20 @@ fn entries() -> Vec<EntryOf<TypeConfig>> {
         .collect()
 }
 
-async fn written(kv: &Arc<dyn Kv>) {
+async fn write_samples(kv: &Arc<dyn Kv>) {
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
     let mut log = Log::new(kv.clone(), flusher);
     let vote = VoteOf::<TypeConfig>::new(3, 1);
-    log.save_vote(&vote).await.expect("kept");
-    log.save_committed(Some(log_id(301))).await.expect("kept");
+    log.save_vote(&vote).await.expect("stored");
+    log.save_committed(Some(log_id(301))).await.expect("stored");
     log.append(entries(), IOFlushed::noop())
         .await
-        .expect("kept");
+        .expect("appended");
     let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
-    let all = entries().into_iter().map(|entry| Ok((entry, None)));
+    let items = entries().into_iter().map(|entry| Ok((entry, None)));
     machine
-        .apply(futures_util::stream::iter(all))
+        .apply(futures_util::stream::iter(items))
         .await
         .expect("applied");
     rows.wait_durable(302).await.expect("flushed");
@@ -96,11 +96,11 @@ fn the_log_format_is_unchanged() {
         .enable_all()
         .build()
         .expect("a runtime");
-    runtime.block_on(Runtime::scope(7, written(&kv)));
+    runtime.block_on(Runtime::scope(7, write_samples(&kv)));
     let entry_key = |index: u64| [b"l".to_vec(), index.to_be_bytes().to_vec()].concat();
     // rows have a test file of their own, so one sample with its key is enough here
     let row_key = [b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat();
-    let places = [
+    let samples = [
         (EnvelopeKind::LogEntry, "membership", entry_key(300)),
         (EnvelopeKind::LogEntry, "blank", entry_key(301)),
         (EnvelopeKind::LogEntry, "normal", entry_key(302)),
@@ -110,9 +110,9 @@ fn the_log_format_is_unchanged() {
         (EnvelopeKind::Row, "meta", row_key),
     ];
     let mut names = Vec::new();
-    for (of, name, key) in places {
-        let bytes = parts::get(&*kv, &key).expect("whole").expect("written");
-        let name = format!("{}.{name}", kind(of));
+    for (envelope_kind, name, key) in samples {
+        let bytes = parts::get(&*kv, &key).expect("readable").expect("written");
+        let name = format!("{}.{name}", kind(envelope_kind));
         check_bytes(FILE, &name, &bytes);
         names.push(name);
     }
@@ -165,7 +165,7 @@ fn an_old_store_can_be_opened() {
         assert_eq!(committed, Some(log_id(301)));
         let mut machine =
             StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
-        let (last, membership) = machine.applied_state().await.expect("known");
+        let (last, membership) = machine.applied_state().await.expect("state is readable");
         assert_eq!(last, Some(log_id(302)));
         assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [1, 2]);
         let loaded = rows.load().expect("read");

@@ -42,8 +42,8 @@ fn lines(file: &str) -> BTreeMap<String, String> {
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     let hex = hex::encode(bytes);
     match lines(file).get(name) {
-        Some(kept) => assert_eq!(
-            *kept, hex,
+        Some(golden) => assert_eq!(
+            *golden, hex,
             "{name} of {file} is encoded differently than before"
         ),
         None if std::env::var_os("AMPORA_WRITE_GOLDEN").is_some() => {
@@ -66,8 +66,8 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     value: &T,
 ) {
     check_bytes(file, name, &encode(kind, value).expect("within the limits"));
-    let kept = hex::decode(&lines(file)[name]).expect("hex");
-    let decoded: T = decode(kind, &kept).expect("old bytes can be decoded");
+    let golden = hex::decode(&lines(file)[name]).expect("hex");
+    let decoded: T = decode(kind, &golden).expect("old bytes can be decoded");
     assert_eq!(
         decoded, *value,
         "{name} of {file} is decoded to another value"

@@ -439,7 +439,7 @@ fn proposals() -> Vec<Proposal> {
     });
     all.extend(access::reads());
     all.extend(cluster::proposals());
-    all.extend(changes::bounds());
+    all.extend(changes::agents_and_retention());
     all.extend(changes::rollouts());
     all.push(super::last_backup::proposal());
     all.extend(changes::records());

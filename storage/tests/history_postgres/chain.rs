@@ -23,13 +23,13 @@ const EXPORT: LeaseFence = LeaseFence {
     fence: 3,
 };
 
-/// Returns a move to a position from any current position.
-fn upto(upto: u64) -> CursorMove {
+/// Returns a cursor move to `upto` that is valid from any current position.
+fn move_to(upto: u64) -> CursorMove {
     CursorMove { from: 0, upto }
 }
 
-fn all_of(records: &[Arc<AuditRecord>]) -> CursorMove {
-    upto(records.last().expect("some").seq)
+fn move_past(records: &[Arc<AuditRecord>]) -> CursorMove {
+    move_to(records.last().expect("not empty").seq)
 }
 
 /// Returns a chain with all kinds of values, formatted as the fleet writes them.
@@ -62,7 +62,7 @@ fn chain(count: u64) -> Vec<Arc<AuditRecord>> {
     records
 }
 
-async fn all(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
+async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
     let mut connection = store.connection().await;
     let mut all = Vec::new();
     loop {
@@ -83,31 +83,31 @@ async fn audit_records_are_written_once_and_can_be_verified() {
         let records = chain(20);
         for (from, to, cursor) in [(0, 8, 8), (0, 8, 8), (4, 15, 15), (15, 20, 20), (0, 20, 20)] {
             let batch = &records[from..to];
-            let written = write_audit(&mut connection, EXPORT, all_of(batch), batch).await;
+            let written = write_audit(&mut connection, EXPORT, move_past(batch), batch).await;
             assert_eq!(written.expect("written"), cursor);
         }
         // after a cursor was reset, existing records are recognized by their hashes
         store.sql("UPDATE history_cursor SET seq = 0");
-        let written = write_audit(&mut connection, EXPORT, all_of(&records), &records).await;
+        let written = write_audit(&mut connection, EXPORT, move_past(&records), &records).await;
         assert_eq!(written.expect("written"), 20);
         let query = AuditQuery {
             limit: 7,
             ..AuditQuery::default()
         };
-        let mut read = all(&store, query.clone()).await;
+        let mut read = all_pages(&store, query.clone()).await;
         read.reverse();
         assert_eq!(read.len(), 20);
-        for (read, was) in read.iter().zip(&records) {
-            assert_eq!(*read, **was, "{version:?}");
+        for (read, original) in read.iter().zip(&records) {
+            assert_eq!(*read, **original, "{version:?}");
             assert_eq!(read.digest(), read.hash);
         }
-        let of_ann = AuditQuery {
+        let by_ann = AuditQuery {
             actor: Some("ann".to_owned()),
             since_ms: Some(records[4].at_ms),
             until_ms: Some(records[9].at_ms),
             ..query
         };
-        let seqs: Vec<_> = all(&store, of_ann)
+        let seqs: Vec<_> = all_pages(&store, by_ann)
             .await
             .iter()
             .map(|record| record.seq)
@@ -121,10 +121,10 @@ async fn nothing_is_written_after_a_gap() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let records = chain(6);
-    write_audit(&mut connection, EXPORT, upto(4), &records[..4])
+    write_audit(&mut connection, EXPORT, move_to(4), &records[..4])
         .await
         .expect("written");
-    write_envelopes(&mut connection, EXPORT, upto(4), &[envelope(4)])
+    write_envelopes(&mut connection, EXPORT, move_to(4), &[envelope(4)])
         .await
         .expect("written");
     // replace the database by an older copy
@@ -164,18 +164,18 @@ async fn records_under_a_stale_fence_are_not_written() {
     write_audit(
         &mut connection,
         EXPORT,
-        all_of(&records[..1]),
+        move_past(&records[..1]),
         &records[..1],
     )
     .await
     .expect("written");
     let stale = LeaseFence { fence: 2, ..EXPORT };
-    let refused = write_audit(&mut connection, stale, all_of(&records), &records).await;
+    let refused = write_audit(&mut connection, stale, move_past(&records), &records).await;
     assert!(
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
         "{refused:?}"
     );
-    let refused = write_envelopes(&mut connection, stale, upto(9), &[envelope(1)]).await;
+    let refused = write_envelopes(&mut connection, stale, move_to(9), &[envelope(1)]).await;
     assert!(
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
         "{refused:?}"
@@ -184,7 +184,7 @@ async fn records_under_a_stale_fence_are_not_written() {
                   (SELECT string_agg(seq::text, ',') FROM history_cursor)";
     assert_eq!(store.sql(counts), "1|0|1");
     // each duty has a fence of its own
-    write_audit(&mut connection, LEASE_FENCE, all_of(&records), &records)
+    write_audit(&mut connection, LEASE_FENCE, move_past(&records), &records)
         .await
         .expect("written");
 }
@@ -224,7 +224,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
             (&all[3..], 9),
             (&all[..2], 2),
         ] {
-            let written = write_envelopes(&mut connection, EXPORT, upto(seq), batch).await;
+            let written = write_envelopes(&mut connection, EXPORT, move_to(seq), batch).await;
             written.expect("written");
         }
         assert_eq!(store.cursor(&dispatch_key(LINEAGE)).await, 9);
@@ -239,9 +239,12 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
             found.extend(page);
         }
         found.reverse();
-        for one in &mut all {
+        for delivery in &mut all {
             // the column cannot store NUL
-            one.error = one.error.take().map(|text| text.replace('\0', "\\u{0}"));
+            delivery.error = delivery
+                .error
+                .take()
+                .map(|text| text.replace('\0', "\\u{0}"));
         }
         assert_eq!(found, all, "{version:?}");
     }
@@ -252,25 +255,25 @@ async fn old_records_and_deliveries_have_a_retention_of_their_own() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let records = chain(6);
-    write_audit(&mut connection, EXPORT, all_of(&records), &records)
+    write_audit(&mut connection, EXPORT, move_past(&records), &records)
         .await
         .expect("written");
     let all: Vec<_> = (1..=4).map(envelope).collect();
-    write_envelopes(&mut connection, EXPORT, upto(4), &all)
+    write_envelopes(&mut connection, EXPORT, move_to(4), &all)
         .await
         .expect("written");
-    let kept = |now_ms| RetentionPeriods {
+    let periods = |now_ms| RetentionPeriods {
         now_ms,
         history_days: 30,
         audit_days: 10,
     };
     let days_ms = 10 * ampora_storage::postgres::days::DAY_MS;
     let now_ms = 1_764_000_000_002 + days_ms;
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(now_ms))
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms))
         .await
         .expect("swept");
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(now_ms + 1))
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1))
         .await
         .expect("swept");
     assert_eq!((swept.audit, swept.deliveries), (2, 1));
@@ -279,8 +282,8 @@ async fn old_records_and_deliveries_have_a_retention_of_their_own() {
 #[tokio::test]
 async fn records_that_the_encoding_cannot_represent_are_written_in_ascii() {
     let server = Server::shared(Version::Distribution);
-    let made = "CREATE DATABASE latin_audit ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
-    server.sql("postgres", made);
+    let create = "CREATE DATABASE latin_audit ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
+    server.sql("postgres", create);
     let name = "latin_audit".to_owned();
     let url = server.url(&name);
     let store = Store::of(crate::postgres::Database { name, url }, "").await;
@@ -289,7 +292,7 @@ async fn records_that_the_encoding_cannot_represent_are_written_in_ascii() {
     let record = Arc::make_mut(&mut records[1]);
     record.target = "日".into();
     record.before = r#"{"a":"日"}"#.into();
-    let written = write_audit(&mut connection, EXPORT, all_of(&records), &records).await;
+    let written = write_audit(&mut connection, EXPORT, move_past(&records), &records).await;
     assert_eq!(written.expect("written"), 3);
     let rows = "SELECT string_agg(target, ',' ORDER BY seq) FROM audit_events";
     assert_eq!(store.sql(rows), "edge,\\u{65e5},edge");

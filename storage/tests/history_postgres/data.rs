@@ -74,16 +74,19 @@ impl Store {
     pub(crate) fn rows(&self) -> (u64, u64) {
         let sql = "SELECT count(*), count(DISTINCT (stream, seq)) FROM agent_status_history";
         let text = self.sql(sql);
-        let (rows, different) = text.split_once('|').expect("two columns");
+        let (rows, distinct) = text.split_once('|').expect("two columns");
         (
             rows.parse().expect("a number"),
-            different.parse().expect("a number"),
+            distinct.parse().expect("a number"),
         )
     }
 
     pub(crate) async fn cursor(&self, key: &str) -> u64 {
         let mut connection = self.connection().await;
-        let tx = connection.begin(Purpose::Read).await.expect("begun");
+        let tx = connection
+            .begin(Purpose::Read)
+            .await
+            .expect("transaction starts");
         cursor::read(&tx, key).await.expect("a cursor")
     }
 }
@@ -106,7 +109,7 @@ pub(crate) fn now_ms() -> u64 {
         reason = "the tests need the current day of the server"
     )]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.expect("after 1970").as_millis()).expect("before the end")
+    u64::try_from(now.expect("after 1970").as_millis()).expect("the time fits into u64")
 }
 
 pub(crate) fn source(stream: u128) -> Stream {

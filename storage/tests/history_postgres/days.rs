@@ -10,13 +10,13 @@ use crate::data::{Store, agent, event, now_ms, source, write};
 use crate::postgres::{Server, Version};
 
 /// Sets another time zone and date format for the database. Its default meaning of `IST` is Israel Standard Time.
-const ELSEWHERE: &str = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = ''Asia/Kolkata''', \
+const OTHER_TIME_ZONE: &str = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = ''Asia/Kolkata''', \
     current_database()); EXECUTE format('ALTER DATABASE %I SET datestyle = ''German''', current_database()); END $$";
 
 #[tokio::test]
 async fn events_are_stored_by_utc_day_in_any_time_zone() {
     for version in Version::ALL {
-        let store = Store::with(Server::shared(version), ELSEWHERE).await;
+        let store = Store::with(Server::shared(version), OTHER_TIME_ZONE).await;
         let mut connection = store.connection().await;
         let midnight_ms = Day::of(now_ms()).start_ms();
         let (yesterday, today) = (Day::of(midnight_ms - 1), Day::of(midnight_ms));
@@ -28,14 +28,14 @@ async fn events_are_stored_by_utc_day_in_any_time_zone() {
         let (first, second) = (yesterday.partition(), today.partition());
         assert_eq!(store.sql(sql), format!("1|{first}\n2|{second}"));
         // partitions that are created in advance cover the same days
-        let made = ensure_ahead(&mut connection, midnight_ms)
+        let created = ensure_ahead(&mut connection, midnight_ms)
             .await
-            .expect("made");
-        assert_eq!(made, 7, "{version:?}");
+            .expect("created");
+        assert_eq!(created, 7, "{version:?}");
         assert_eq!(
             ensure_ahead(&mut connection, midnight_ms)
                 .await
-                .expect("there"),
+                .expect("partitions exist"),
             0
         );
     }
@@ -44,11 +44,13 @@ async fn events_are_stored_by_utc_day_in_any_time_zone() {
 #[tokio::test]
 async fn partitions_are_created_once_by_concurrent_nodes() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
-    let makers = (0..5).map(|_| async {
+    let creators = (0..5).map(|_| async {
         let mut connection = store.connection().await;
-        ensure_ahead(&mut connection, now_ms()).await.expect("made")
+        ensure_ahead(&mut connection, now_ms())
+            .await
+            .expect("created")
     });
-    assert_eq!(join_all(makers).await.into_iter().sum::<usize>(), 9);
+    assert_eq!(join_all(creators).await.into_iter().sum::<usize>(), 9);
     let count =
         "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
     assert_eq!(store.sql(count), "9");
@@ -61,8 +63,8 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("made");
-    let far = [
+        .expect("created");
+    let distant = [
         event(1, 0, r#"{"a":1}"#),
         event(2, today.before(31).start_ms(), "{}"),
         event(3, u64::MAX, r#"{"at":"mine"}"#),
@@ -70,7 +72,7 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         event(5, today.before(20).start_ms() + 5, "{}"),
         event(6, today.after(7).start_ms() + 7, "{}"),
     ];
-    write(&mut connection, source(1), &far)
+    write(&mut connection, source(1), &distant)
         .await
         .expect("written");
     let query = Query {
@@ -134,13 +136,13 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("made");
-    let kept = today.before(1).partition();
+        .expect("created");
+    let detached = today.before(1).partition();
     store.sql(&format!(
-        "ALTER TABLE agent_status_history DETACH PARTITION {kept}"
+        "ALTER TABLE agent_status_history DETACH PARTITION {detached}"
     ));
-    let made = ensure_ahead(&mut connection, today.start_ms()).await;
-    assert!(made.is_err_and(|error| !error.is_transient()));
+    let created = ensure_ahead(&mut connection, today.start_ms()).await;
+    assert!(created.is_err_and(|error| !error.is_transient()));
     let late = [event(1, today.before(1).start_ms() + 5, "{}")];
     let written = write(&mut connection, source(1), &late).await;
     assert_eq!(written.expect("written"), 1);
@@ -161,7 +163,7 @@ async fn partitions_of_operators_are_used_and_never_changed() {
     assert_eq!(
         ensure_ahead(&mut connection, today.start_ms())
             .await
-            .expect("made"),
+            .expect("created"),
         5
     );
     let events = [

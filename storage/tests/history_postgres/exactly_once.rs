@@ -39,11 +39,11 @@ async fn resend_events(connection: &mut PooledConnection, stream: u128) {
         assert_eq!(written.expect("written"), cursor);
     }
     // the cursor moves past numbers that were dropped, but a batch that starts after a gap is not written
-    let few = events(151..=160);
+    let last_events = events(151..=160);
     let parts = [
-        (150, 155, &few[..2], 155),
-        (156, 160, &few[6..], 155),
-        (150, 160, &few[..], 160),
+        (150, 155, &last_events[..2], 155),
+        (156, 160, &last_events[6..], 155),
+        (150, 160, &last_events[..], 160),
     ];
     for (from, upto, events, cursor) in parts {
         let batch = Batch {
@@ -93,11 +93,11 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
         .expect("written");
     // hold the lock of the cursor, so that the next batch waits in the middle of its transaction
     let mut other = store.connection().await;
-    let holding = other
+    let lock_tx = other
         .begin(ampora_storage::postgres::Purpose::Write)
         .await
-        .expect("begun");
-    holding
+        .expect("transaction starts");
+    lock_tx
         .batch("hold", "UPDATE history_cursor SET seq = seq")
         .await
         .expect("held");
@@ -110,7 +110,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
         }
     });
     assert!(written.expect_err("killed").is_transient());
-    drop(holding);
+    drop(lock_tx);
     assert_eq!(store.rows(), (10, 10));
     let mut connection = store.connection().await;
     assert_eq!(
@@ -138,24 +138,24 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let batch = events(1..=50);
     // the first commit on this connection writes the events, because they refer to no documents
     let cut = cut_at_commit(listener.expect("a socket"), socket);
-    let mut lost = None;
+    let mut lost_result = None;
     let writing = async {
         let mut connection = proxied.primary().await.expect("a connection");
-        lost = Some(write(&mut connection, source(1), &batch).await);
+        lost_result = Some(write(&mut connection, source(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own
     write(&mut store.connection().await, source(9), &events(1..=1))
         .await
         .expect("written");
     tokio::join!(cut, writing);
-    assert!(lost.expect("tried").is_err());
+    assert!(lost_result.expect("the write ran").is_err());
     let key = events_key(source(1).id);
     assert_eq!(store.cursor(&key).await, 50, "it was committed");
     let mut connection = store.connection().await;
     assert_eq!(
         write(&mut connection, source(1), &batch)
             .await
-            .expect("again"),
+            .expect("rewritten"),
         50
     );
     assert_eq!(store.rows(), (51, 51));
@@ -170,7 +170,7 @@ async fn a_server_that_is_killed_during_and_between_batches_has_each_event_once(
     while done < 600 {
         let batch = events(done + 1..=done + 60);
         let mut connection = store.connection().await;
-        let dying = async {
+        let kill_server = async {
             // kill the server at a different moment of the transaction each time
             for _ in 0..killed * 7 {
                 tokio::task::yield_now().await;
@@ -179,7 +179,7 @@ async fn a_server_that_is_killed_during_and_between_batches_has_each_event_once(
                 tokio::task::block_in_place(|| server.kill());
             }
         };
-        let (written, ()) = tokio::join!(write(&mut connection, source(1), &batch), dying);
+        let (written, ()) = tokio::join!(write(&mut connection, source(1), &batch), kill_server);
         drop(connection);
         if killed < 6 {
             tokio::task::block_in_place(|| server.start_again());

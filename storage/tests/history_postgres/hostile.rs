@@ -13,7 +13,7 @@ use crate::postgres::{Database, Server, Version};
 
 /// Returns bodies, and whether each is restored when it is read. The others stay escaped, because JSON parsers reject
 /// them too.
-fn hostile() -> Vec<(String, bool)> {
+fn hostile_bodies() -> Vec<(String, bool)> {
     let deep = |levels| format!(r#"{{"a":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
     vec![
         (r#"{"a":"\u0000"}"#.to_owned(), true),
@@ -47,14 +47,14 @@ fn value(body: &str) -> serde_json::Value {
 }
 
 /// Returns events that alternate between valid and invalid bodies.
-fn mixed() -> Vec<(Spooled, bool)> {
+fn mixed_events() -> Vec<(Spooled, bool)> {
     let now_ms = now_ms();
-    let bodies = hostile()
+    let bodies = hostile_bodies()
         .into_iter()
         .flat_map(|body| [(r#"{"a":1}"#.to_owned(), true), body]);
     let numbered = bodies.zip(1..);
     numbered
-        .map(|((body, comes_back), seq)| (event(seq, now_ms, &body), comes_back))
+        .map(|((body, is_restored), seq)| (event(seq, now_ms, &body), is_restored))
         .collect()
 }
 
@@ -74,8 +74,8 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
-        let (events, come_back): (Vec<_>, Vec<_>) = mixed().into_iter().unzip();
-        let last = events.last().expect("some").seq;
+        let (events, restored): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
+        let last = events.last().expect("not empty").seq;
         assert_eq!(
             write(&mut connection, source(1), &events)
                 .await
@@ -84,11 +84,11 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
         );
         assert_eq!(store.rows(), (last, last));
         let items = history(&mut connection, &page()).await.expect("a page");
-        for ((item, was), comes_back) in items.iter().rev().zip(&events).zip(come_back) {
-            assert_eq!(item.position.seq, was.seq);
-            let body = &*was.event.body;
-            assert_eq!(!is_escaped(&item.body), comes_back, "{version:?}: {body}");
-            if comes_back && !body.contains("9999") && !body.contains("1e300") {
+        for ((item, original), is_restored) in items.iter().rev().zip(&events).zip(restored) {
+            assert_eq!(item.position.seq, original.seq);
+            let body = &*original.event.body;
+            assert_eq!(!is_escaped(&item.body), is_restored, "{version:?}: {body}");
+            if is_restored && !body.contains("9999") && !body.contains("1e300") {
                 assert_eq!(value(&item.body), value(body));
             }
         }
@@ -104,7 +104,7 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
 async fn the_latest_state_accepts_invalid_bodies_too() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    for (number, (body, _)) in hostile().into_iter().enumerate() {
+    for (number, (body, _)) in hostile_bodies().into_iter().enumerate() {
         let seq = number as u64 + 1;
         let mut bad = event(seq, now_ms(), &body);
         bad.event.fence = Fence(seq);
@@ -128,11 +128,11 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
         body: r#"{"good":1}"#.into(),
     }];
     let mut events = Vec::new();
-    for (number, (body, _)) in hostile().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("few"));
-        let mut named = event(number as u64 + 1, now_ms(), "{}");
-        named.event.document = Some(hash);
-        events.push(named);
+    for (number, (body, _)) in hostile_bodies().into_iter().enumerate() {
+        let hash = hash(u8::try_from(number).expect("fits into u8"));
+        let mut referring = event(number as u64 + 1, now_ms(), "{}");
+        referring.event.document = Some(hash);
+        events.push(referring);
         documents.push(Document {
             hash,
             body: body.into(),
@@ -150,17 +150,17 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
         store.sql("SELECT count(*) FROM history_documents"),
         documents.len().to_string()
     );
-    for (number, (body, comes_back)) in hostile().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("few"));
-        let kept = document(&mut connection, &hash)
+    for (number, (body, is_restored)) in hostile_bodies().into_iter().enumerate() {
+        let hash = hash(u8::try_from(number).expect("fits into u8"));
+        let stored = document(&mut connection, &hash)
             .await
-            .expect("an answer")
-            .expect("there");
-        assert_eq!(!is_escaped(&kept), comes_back, "{body}");
+            .expect("query succeeds")
+            .expect("the value exists");
+        assert_eq!(!is_escaped(&stored), is_restored, "{body}");
     }
     let none = document(&mut connection, &hash(99))
         .await
-        .expect("an answer");
+        .expect("query succeeds");
     assert_eq!(none, None);
 }
 
@@ -168,8 +168,8 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
 async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     let server = Server::shared(Version::Distribution);
     let name = "latin".to_owned();
-    let made = "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
-    server.sql("postgres", made);
+    let create = "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
+    server.sql("postgres", create);
     let url = server.url(&name);
     let store = Store::of(Database { name, url }, "").await;
     let mut connection = store.connection().await;

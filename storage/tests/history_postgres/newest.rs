@@ -36,30 +36,30 @@ fn case() -> impl Strategy<Value = Case> {
 
 fn spooled(generated: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<Spooled> {
     let events = (1..).zip(generated).map(|(seq, (index, kind, fence, at))| {
-        let mut one = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
-        one.event.agent = agent(*index);
-        one.event.kind = EventKind::ALL[*kind];
-        one.event.fence = Fence(*fence);
-        if one.event.kind == EventKind::EffectiveConfig {
-            one.event.document = Some(hash(u8::try_from(seq).expect("few")));
+        let mut item = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
+        item.event.agent = agent(*index);
+        item.event.kind = EventKind::ALL[*kind];
+        item.event.fence = Fence(*fence);
+        if item.event.kind == EventKind::EffectiveConfig {
+            item.event.document = Some(hash(u8::try_from(seq).expect("fits into u8")));
         }
-        one
+        item
     });
     events.collect()
 }
 
 type EventRank = (u64, u64, u64, u64, u128);
 
-/// Returns the newest event of each agent and kind, and of each agent.
+/// Returns the rank of the newest event of each agent and kind.
 fn fold(
     streams: &[Vec<Spooled>; 2],
     lineages: [u64; 2],
 ) -> BTreeMap<InstanceUid, BTreeMap<&'static str, EventRank>> {
     let mut all = BTreeMap::<InstanceUid, BTreeMap<_, EventRank>>::new();
     for ((number, stream), lineage) in (1_u128..).zip(streams).zip(lineages) {
-        for one in stream {
-            let event = &one.event;
-            let order = (lineage, event.fence.0, event.at_ms, one.seq, number);
+        for item in stream {
+            let event = &item.event;
+            let order = (lineage, event.fence.0, event.at_ms, item.seq, number);
             let newest = all.entry(event.agent).or_default();
             let newest = newest.entry(event.kind.as_str()).or_insert(order);
             *newest = order.max(*newest);
@@ -72,7 +72,10 @@ fn fold(
 fn expected(streams: &[Vec<Spooled>; 2], lineages: [u64; 2]) -> String {
     let mut lines = Vec::new();
     for (agent, kinds) in fold(streams, lineages) {
-        let (head, _) = kinds.iter().max_by_key(|(_, order)| **order).expect("some");
+        let (head, _) = kinds
+            .iter()
+            .max_by_key(|(_, order)| **order)
+            .expect("not empty");
         let document = kinds
             .get("effective_config")
             .map(|order| format!("{:02x}", order.3));
@@ -136,7 +139,7 @@ fn the_newest_event_wins_in_any_order_of_writes() {
             runtime.block_on(check(&store, case));
             Ok(())
         });
-        tested.expect("as the fold says");
+        tested.expect("the table matches the fold");
     }
 }
 
@@ -150,11 +153,11 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
             for round in 0..20 {
                 let events: Vec<_> = (1..=40_u64)
                     .map(|n| {
-                        let mut one = event(round * 40 + n, 1_000 + round, "{}");
+                        let mut item = event(round * 40 + n, 1_000 + round, "{}");
                         // the other node writes the agents in reverse order
                         let index = if number == 1 { n } else { 41 - n };
-                        one.event.agent = agent(index.into());
-                        one
+                        item.event.agent = agent(index.into());
+                        item
                     })
                     .collect();
                 let written =
@@ -177,8 +180,8 @@ async fn columns_contain_the_most_requested_values() {
     let at_ms = 1_764_201_599_999;
     let mut described = event(1, at_ms, r#"{"name":"edge-1","labels":{"env":"prod"}}"#);
     described.event.kind = EventKind::Description;
-    let well = event(2, at_ms + 1, r#"{"healthy":true}"#);
-    let events = [described, well];
+    let healthy = event(2, at_ms + 1, r#"{"healthy":true}"#);
+    let events = [described, healthy];
     let batch = Batch {
         upto: 5,
         ..batch(source(1), &events)

@@ -23,25 +23,25 @@ fn past(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
 
 fn spooled(past: &[(u128, usize, u64)]) -> Vec<Spooled> {
     let events = (1..).zip(past).map(|(seq, (index, kind, at_ms))| {
-        let mut one = event(seq, *at_ms, &format!(r#"{{"n":{seq}}}"#));
-        one.event.agent = agent(*index);
-        one.event.kind = EventKind::ALL[*kind];
-        one.event.fence = Fence(seq);
-        one
+        let mut entry = event(seq, *at_ms, &format!(r#"{{"n":{seq}}}"#));
+        entry.event.agent = agent(*index);
+        entry.event.kind = EventKind::ALL[*kind];
+        entry.event.fence = Fence(seq);
+        entry
     });
     events.collect()
 }
 
 /// Returns all matching items of an agent in the order of pages.
-fn naive(streams: &[Vec<Spooled>], query: &Query) -> Vec<Item> {
+fn scan(streams: &[Vec<Spooled>], query: &Query) -> Vec<Item> {
     let mut items = Vec::new();
     for (number, stream) in (1..).zip(streams) {
-        for one in stream {
-            let event = &one.event;
+        for entry in stream {
+            let event = &entry.event;
             let position = Position {
                 at_ms: event.at_ms,
                 stream: StreamId(number),
-                seq: one.seq,
+                seq: entry.seq,
             };
             let item = Item {
                 position,
@@ -92,8 +92,8 @@ async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<I
 
 fn sample<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
     let mut runner = TestRunner::new(Config::default());
-    let one = |_| strategy.new_tree(&mut runner).expect("a value").current();
-    (0..count).map(one).collect()
+    let generate = |_| strategy.new_tree(&mut runner).expect("a value").current();
+    (0..count).map(generate).collect()
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn pages_equal_a_scan_of_all_events() {
         let mut connection = store.connection().await;
         partitions::ensure_ahead(&mut connection, base_ms)
             .await
-            .expect("made");
+            .expect("created");
         for (number, stream) in (1..).zip(&streams) {
             write(&mut connection, source(number), stream)
                 .await
@@ -119,18 +119,18 @@ async fn pages_equal_a_scan_of_all_events() {
         let proxied = pool(&pooler.url(&store.database.name));
         let mut proxied = proxied.primary().await.expect("a connection");
         for query in sample(&any_query(base_ms), 40) {
-            let naive = naive(&streams, &query);
+            let scan = scan(&streams, &query);
             assert_eq!(
                 all_pages(&mut connection, query.clone()).await,
-                naive,
+                scan,
                 "{query:?}"
             );
-            let limited = naive.iter().take(query.limit.into());
+            let limited = scan.iter().take(query.limit.into());
             let page = history(&mut proxied, &query).await.expect("a page");
             assert!(page.iter().eq(limited));
         }
-        let times = streams.iter().flatten().map(|one| one.event.at_ms);
-        let extent = extent(&mut connection).await.expect("an answer");
+        let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
+        let extent = extent(&mut connection).await.expect("query succeeds");
         assert_eq!(extent, times.clone().min().zip(times.max()));
     }
 }
@@ -159,7 +159,7 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
                     below: None,
                     limit: 1,
                 };
-                naive(std::slice::from_ref(&stream), &query)
+                scan(std::slice::from_ref(&stream), &query)
                     .into_iter()
                     .next()
             });
@@ -175,7 +175,10 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
             let (page, next) = fleet_at(&mut connection, time_ms, after, 2)
                 .await
                 .expect("a page");
-            found.extend(page.into_iter().map(|then| (then.agent, then.items)));
+            found.extend(
+                page.into_iter()
+                    .map(|snapshot| (snapshot.agent, snapshot.items)),
+            );
             after = next;
             if next.is_none() {
                 break;
@@ -192,11 +195,11 @@ async fn events_of_the_later_cluster_are_newer() {
     let mut connection = store.connection().await;
     let base_ms = now_ms();
     let make_event = |kind, fence, at_ms| {
-        let mut one = event(1, at_ms, "{}");
-        one.event.kind = kind;
-        one.event.fence = Fence(fence);
-        one.event.agent = agent(1);
-        [one]
+        let mut entry = event(1, at_ms, "{}");
+        entry.event.kind = kind;
+        entry.event.fence = Fence(fence);
+        entry.event.agent = agent(1);
+        [entry]
     };
     let before = make_event(EventKind::Disconnected, 900, base_ms);
     let after = make_event(EventKind::Connected, 2, base_ms - 5);

@@ -14,7 +14,7 @@ use ampora_storage::postgres::{Error, Purpose};
 use crate::data::{LEASE_FENCE, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
 use crate::postgres::{Server, Version};
 
-fn kept(history_days: u64) -> RetentionPeriods {
+fn keep_days(history_days: u64) -> RetentionPeriods {
     RetentionPeriods {
         now_ms: now_ms(),
         history_days,
@@ -52,7 +52,7 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         store.sql(&format!(
             "CREATE TABLE {name} PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
         ));
-        let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+        let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
             .expect("swept");
         assert_eq!(
@@ -63,7 +63,7 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         let left = "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
         assert_eq!(store.sql(left), format!("6|{} 00:00:00", today.before(5)));
         assert_eq!(store.sql(PARTITIONS), "8");
-        let again = sweep(&mut connection, LEASE_FENCE, kept(5))
+        let again = sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
             .expect("swept");
         assert_eq!(again, DeletedCounts::default());
@@ -83,11 +83,11 @@ async fn a_stale_fence_changes_nothing() {
         fence: 8,
         ..LEASE_FENCE
     };
-    let none = sweep(&mut connection, newer, kept(30))
+    let none = sweep(&mut connection, newer, keep_days(30))
         .await
         .expect("swept");
     assert_eq!(none, DeletedCounts::default());
-    let stale = sweep(&mut connection, LEASE_FENCE, kept(5)).await;
+    let stale = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await;
     assert!(
         matches!(stale, Err(Error::StaleFence { fence: 7, .. })),
         "{stale:?}"
@@ -95,7 +95,9 @@ async fn a_stale_fence_changes_nothing() {
     assert_eq!(store.rows(), (1, 1));
     let lease = "SELECT name, fence FROM history_lease";
     assert_eq!(store.sql(lease), "history-retention|8");
-    let swept = sweep(&mut connection, newer, kept(5)).await.expect("swept");
+    let swept = sweep(&mut connection, newer, keep_days(5))
+        .await
+        .expect("swept");
     assert_eq!(swept.partitions, 1);
 }
 
@@ -112,7 +114,7 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
         .expect("written");
     let ahead = RetentionPeriods {
         now_ms: now_ms() + 20 * 365 * 86_400_000,
-        ..kept(30)
+        ..keep_days(30)
     };
     let swept = sweep(&mut connection, LEASE_FENCE, ahead)
         .await
@@ -133,7 +135,7 @@ async fn another_lineage_has_fences_of_its_own() {
     write(&mut connection, source(1), &old)
         .await
         .expect("written");
-    sweep(&mut connection, LEASE_FENCE, kept(300))
+    sweep(&mut connection, LEASE_FENCE, keep_days(300))
         .await
         .expect("swept");
     let other_lineage = LeaseFence {
@@ -142,17 +144,20 @@ async fn another_lineage_has_fences_of_its_own() {
         ..LEASE_FENCE
     };
     let mut other = store.connection().await;
-    let (one, two) = tokio::join!(
-        sweep(&mut connection, LEASE_FENCE, kept(5)),
-        sweep(&mut other, other_lineage, kept(5))
+    let (first, second) = tokio::join!(
+        sweep(&mut connection, LEASE_FENCE, keep_days(5)),
+        sweep(&mut other, other_lineage, keep_days(5))
     );
-    let (one, two) = (one.expect("swept"), two.expect("swept"));
-    assert!(one.partitions + two.partitions <= 8, "{one:?} {two:?}");
+    let (first, second) = (first.expect("swept"), second.expect("swept"));
+    assert!(
+        first.partitions + second.partitions <= 8,
+        "{first:?} {second:?}"
+    );
     // one sweep may have dropped a partition that the other one waited for
-    let left = sweep(&mut other, other_lineage, kept(5))
+    let left = sweep(&mut other, other_lineage, keep_days(5))
         .await
         .expect("swept");
-    assert_eq!(one.partitions + two.partitions + left.partitions, 8);
+    assert_eq!(first.partitions + second.partitions + left.partitions, 8);
     assert_eq!(store.rows().0, 0);
     let leases = "SELECT string_agg(fence::text, ',' ORDER BY fence) FROM history_lease";
     assert_eq!(store.sql(leases), "1,7");
@@ -168,18 +173,21 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
         .await
         .expect("written");
     let mut reader = store.connection().await;
-    let reading = reader.begin(Purpose::Read).await.expect("begun");
+    let reading = reader
+        .begin(Purpose::Read)
+        .await
+        .expect("transaction starts");
     let rows = reading
         .query("read", "SELECT seq FROM agent_status_history", &[])
         .await;
     assert_eq!(rows.expect("rows").len(), 1);
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
         .expect("swept");
     assert_eq!((swept.partitions, swept.busy), (0, 1));
     drop(reading);
     drop(reader);
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
         .expect("swept");
     assert_eq!((swept.partitions, swept.busy), (1, 0));
@@ -192,13 +200,13 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("made");
+        .expect("created");
     let config_event = |seq: u64, days_ago: u64, document: u8, index: u128| {
-        let mut one = event(seq, today.before(days_ago).start_ms(), "{}");
-        one.event.agent = agent(index);
-        one.event.kind = EventKind::EffectiveConfig;
-        one.event.document = Some(hash(document));
-        one
+        let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
+        spooled.event.agent = agent(index);
+        spooled.event.kind = EventKind::EffectiveConfig;
+        spooled.event.document = Some(hash(document));
+        spooled
     };
     // document 1 is old, 2 is old but referred to again, 3 is old but still in use by an agent
     let events = [
@@ -220,14 +228,14 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
             .await
             .expect("written");
     }
-    let latest = |from: u64, one| Batch {
+    let latest = |from: u64, spooled| Batch {
         from,
-        ..batch(source(1), one)
+        ..batch(source(1), spooled)
     };
     write_latest(&mut connection, &latest(0, &events[2..3]), LINEAGE)
         .await
         .expect("written");
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
         .expect("swept");
     assert_eq!(swept.documents, 1);
@@ -240,7 +248,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
         .await
         .expect("written");
     assert_eq!(
-        sweep(&mut connection, LEASE_FENCE, kept(5))
+        sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
             .expect("swept")
             .documents,
@@ -255,10 +263,10 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let make_event = |seq: u64, days_ago: u64, kind: EventKind| {
-        let mut one = event(seq, today.before(days_ago).start_ms(), "{}");
-        one.event.agent = agent(seq.into());
-        one.event.kind = kind;
-        one
+        let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
+        spooled.event.agent = agent(seq.into());
+        spooled.event.kind = kind;
+        spooled
     };
     let events = [
         make_event(1, 20, EventKind::Disconnected),
@@ -273,7 +281,7 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
          ('events:old', 5, now() - interval '500 days'), ('audit:old', 5, now() - interval '500 days'), \
          ('events:less', 5, now() - interval '300 days')",
     );
-    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
         .expect("swept");
     assert_eq!((swept.agents, swept.cursors), (1, 1));

@@ -10,7 +10,7 @@ use crate::postgres::{Listen, PASSWORD, Server, Version};
 use crate::watcher::{Pair, Watcher, open, options};
 
 /// Returns the value of a query with one row and one column.
-async fn number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {
+async fn query_number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {
     let mut connection = postgres.primary().await?;
     let transaction = connection.begin(Purpose::Write).await?;
     let rows = transaction.query("number", sql, &[]).await?;
@@ -48,14 +48,18 @@ async fn queries_have_limits_and_are_observed() {
         );
         drop(transaction);
         drop(connection);
-        let seen = watcher.seen();
-        let names: Vec<&str> = seen.iter().map(|(name, _, _)| *name).collect();
+        let queries = watcher.take_queries();
+        let names: Vec<&str> = queries.iter().map(|(name, _, _)| *name).collect();
         assert_eq!(names, ["begin", "limits", "limits_seen", "write"]);
         assert!(
-            seen.iter()
+            queries
+                .iter()
                 .all(|(_, target, _)| *target == ServerRole::Primary)
         );
-        assert_eq!(number(&postgres, "SELECT 7::bigint").await.unwrap(), 7);
+        assert_eq!(
+            query_number(&postgres, "SELECT 7::bigint").await.unwrap(),
+            7
+        );
     }
 }
 
@@ -84,7 +88,9 @@ async fn rows_are_copied_and_dropped_transactions_are_rolled_back() {
     }
     drop(connection);
     assert_eq!(
-        number(&postgres, "SELECT count(*) FROM t").await.unwrap(),
+        query_number(&postgres, "SELECT count(*) FROM t")
+            .await
+            .unwrap(),
         100
     );
 }
@@ -93,12 +99,20 @@ async fn rows_are_copied_and_dropped_transactions_are_rolled_back() {
 async fn a_restarted_server_can_be_used_again() {
     let server = Server::start(Version::Newest, Listen::Socket, &[]);
     let postgres = open(&server.url("postgres"));
-    assert_eq!(number(&postgres, "SELECT 1::bigint").await.unwrap(), 1);
+    assert_eq!(
+        query_number(&postgres, "SELECT 1::bigint").await.unwrap(),
+        1
+    );
     server.stop();
-    let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
+    let error = query_number(&postgres, "SELECT 1::bigint")
+        .await
+        .unwrap_err();
     assert!(error.is_transient(), "{}", error.reason());
     server.start_again();
-    assert_eq!(number(&postgres, "SELECT 2::bigint").await.unwrap(), 2);
+    assert_eq!(
+        query_number(&postgres, "SELECT 2::bigint").await.unwrap(),
+        2
+    );
     // the same with a server that is killed during a transaction
     let mut connection = postgres.primary().await.unwrap();
     let transaction = connection.begin(Purpose::Write).await.unwrap();
@@ -108,7 +122,10 @@ async fn a_restarted_server_can_be_used_again() {
     drop(transaction);
     drop(connection);
     server.start_again();
-    assert_eq!(number(&postgres, "SELECT 3::bigint").await.unwrap(), 3);
+    assert_eq!(
+        query_number(&postgres, "SELECT 3::bigint").await.unwrap(),
+        3
+    );
 }
 
 #[tokio::test]
@@ -125,32 +142,33 @@ async fn waiting_for_a_frozen_server_has_a_time_limit() {
     drop(idle);
     let transaction = connection.begin(Purpose::Read).await.unwrap();
     server.freeze();
-    let (old, new) = tokio::join!(transaction.query("q", "SELECT 1", &[]), postgres.primary(),);
-    let old = old.unwrap_err();
+    let (query_error, connect_error) =
+        tokio::join!(transaction.query("q", "SELECT 1", &[]), postgres.primary(),);
+    let query_error = query_error.unwrap_err();
     assert!(
         matches!(
-            old,
+            query_error,
             Error::Timeout {
                 what: "q",
                 seconds: 15,
                 ..
             }
         ),
-        "{old}"
+        "{query_error}"
     );
-    let new = new.err().expect("no server responds");
+    let connect_error = connect_error.err().expect("no server responds");
     assert!(
         matches!(
-            new,
+            connect_error,
             Error::Timeout {
                 what: "connect",
                 seconds: 15,
                 ..
             }
         ),
-        "{new}"
+        "{connect_error}"
     );
-    assert!(old.is_transient() && new.is_transient());
+    assert!(query_error.is_transient() && connect_error.is_transient());
     drop(transaction);
     drop(connection);
     assert_eq!(
@@ -159,7 +177,10 @@ async fn waiting_for_a_frozen_server_has_a_time_limit() {
         "a connection with a pending response is not reused"
     );
     server.thaw();
-    assert_eq!(number(&postgres, "SELECT 4::bigint").await.unwrap(), 4);
+    assert_eq!(
+        query_number(&postgres, "SELECT 4::bigint").await.unwrap(),
+        4
+    );
 }
 
 #[tokio::test]
@@ -169,12 +190,15 @@ async fn a_cancelled_query_closes_its_connection() {
     let mut connection = postgres.primary().await.unwrap();
     let transaction = connection.begin(Purpose::Write).await.unwrap();
     let slow = transaction.query("slow", "SELECT pg_sleep(20)", &[]);
-    let gone = tokio::time::timeout(Duration::from_millis(100), slow).await;
-    assert!(gone.is_err());
+    let timed_out = tokio::time::timeout(Duration::from_millis(100), slow).await;
+    assert!(timed_out.is_err());
     drop(transaction);
     drop(connection);
     assert_eq!(postgres.status().idle, 0);
-    assert_eq!(number(&postgres, "SELECT 5::bigint").await.unwrap(), 5);
+    assert_eq!(
+        query_number(&postgres, "SELECT 5::bigint").await.unwrap(),
+        5
+    );
     assert_eq!(postgres.status().idle, 1);
 }
 
@@ -224,7 +248,12 @@ async fn a_statement_that_runs_too_long_is_ended_by_the_server() {
 async fn connection_errors_have_a_reason_but_no_password() {
     let server = Server::start(Version::Distribution, Listen::Loopback, &[]);
     let good = server.tcp_url("postgres");
-    assert_eq!(number(&open(&good), "SELECT 1::bigint").await.unwrap(), 1);
+    assert_eq!(
+        query_number(&open(&good), "SELECT 1::bigint")
+            .await
+            .unwrap(),
+        1
+    );
     let port = server.port();
     let cases = [
         (
@@ -257,7 +286,9 @@ async fn connection_errors_have_a_reason_but_no_password() {
         let mut settings = options(&url);
         settings.tls = Some(ampora_storage::postgres::SslSetting::Disable);
         let postgres = Postgres::new(&settings).unwrap();
-        let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
+        let error = query_number(&postgres, "SELECT 1::bigint")
+            .await
+            .unwrap_err();
         let error_text = format!("{} {error:?} {postgres:?} {settings:?}", error.reason());
         assert!(error_text.contains(expected_text), "{error_text}");
         assert!(!error_text.contains("hunter2"), "{error_text}");

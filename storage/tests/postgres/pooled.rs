@@ -13,9 +13,9 @@ async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
     let mut connection = postgres.primary().await?;
     let transaction = connection.begin(Purpose::Write).await?;
     let stream = format!("events:{node}");
-    let made = "INSERT INTO history_cursor VALUES ($1, 0) ON CONFLICT DO NOTHING";
+    let insert = "INSERT INTO history_cursor VALUES ($1, 0) ON CONFLICT DO NOTHING";
     transaction
-        .execute("make", made, &[(&stream, Type::TEXT)])
+        .execute("make", insert, &[(&stream, Type::TEXT)])
         .await?;
     let lock = "SELECT seq FROM history_cursor WHERE stream = $1 FOR UPDATE";
     let rows = transaction
@@ -47,8 +47,8 @@ fn leave_statements(url: &str) {
     sql_at(url, &format!("{sql} SELECT {LOCK}_shared(7)"));
 }
 
-/// Returns whether two backends wait for the lock.
-fn two_wait(server: &Server, database: &str) -> bool {
+/// Waits until two backends wait for the lock. Returns `false` on timeout.
+fn await_two_waiters(server: &Server, database: &str) -> bool {
     let waiting = "SELECT count(*) FROM pg_stat_activity \
          WHERE datname = current_database() AND wait_event_type = 'Lock' AND wait_event = 'advisory'";
     (0..1_500).any(|_| {
@@ -71,9 +71,9 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
             let held = server.hold(&database.name, &format!("SELECT {LOCK}(7)"));
             both.spawn(|| leave_statements(&url));
             both.spawn(|| leave_statements(&url));
-            let are_two = two_wait(server, &database.name);
+            let has_two_waiters = await_two_waiters(server, &database.name);
             drop(held);
-            assert!(are_two, "each client has a backend of its own");
+            assert!(has_two_waiters, "each client has a backend of its own");
         });
         let nodes: Vec<Postgres> = (0..4).map(|_| open(&url)).collect();
         let work = nodes.iter().zip(0_i64..).map(|(node, number)| async move {
@@ -85,7 +85,7 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
         });
         futures_util::future::join_all(work).await;
         assert_eq!(server.sql(&database.name, "SELECT count(*) FROM t"), "200");
-        let left = "SELECT sum(seq) FROM history_cursor";
-        assert_eq!(server.sql(&database.name, left), "200");
+        let cursor_sum = "SELECT sum(seq) FROM history_cursor";
+        assert_eq!(server.sql(&database.name, cursor_sum), "200");
     }
 }

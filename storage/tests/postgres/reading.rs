@@ -28,17 +28,17 @@ async fn check_replica(postgres: &Postgres) -> ReplicaState {
     check_ignoring(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
 }
 
-async fn check_ignoring(postgres: &Postgres, late: &[ReplicaState]) -> ReplicaState {
+async fn check_ignoring(postgres: &Postgres, ignored: &[ReplicaState]) -> ReplicaState {
     for _ in 0..20 {
         let seen = postgres.check_replica().await;
-        if !late.contains(&seen) {
+        if !ignored.contains(&seen) {
             return seen;
         }
     }
     panic!("no server responds: {:?}", postgres.replica());
 }
 
-async fn target(postgres: &Postgres) -> ServerRole {
+async fn read_target(postgres: &Postgres) -> ServerRole {
     let mut reader = postgres
         .reader()
         .await
@@ -68,48 +68,48 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         settings.observer = Arc::<Watcher>::clone(&watcher);
         let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
-            target(&postgres).await,
+            read_target(&postgres).await,
             ServerRole::Primary,
             "the servers were not checked yet"
         );
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, ServerRole::Replica);
+        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
         // an hour without writes
-        watcher.pass(Duration::from_secs(3600));
+        watcher.advance(Duration::from_secs(3600));
         check_until(&postgres, ReplicaState::Fresh).await;
 
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
         primary.sql("postgres", "CREATE TABLE t (n int)");
         for _ in 0..BEHIND_MAX.as_secs() / REPLICA_CHECK_INTERVAL.as_secs() {
-            watcher.pass(REPLICA_CHECK_INTERVAL);
+            watcher.advance(REPLICA_CHECK_INTERVAL);
             assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
         }
-        watcher.pass(REPLICA_CHECK_INTERVAL);
+        watcher.advance(REPLICA_CHECK_INTERVAL);
         assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-        assert_eq!(target(&postgres).await, ServerRole::Primary);
+        assert_eq!(read_target(&postgres).await, ServerRole::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, ServerRole::Replica);
+        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
 
         // the replica stops between two checks and is restarted
         replica.stop();
-        assert_eq!(target(&postgres).await, ServerRole::Primary);
+        assert_eq!(read_target(&postgres).await, ServerRole::Primary);
         assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
         replica.start_again();
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, ServerRole::Replica);
+        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
 
         // the primary stops: only the data of the replica is left
         primary.stop();
         let seen = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
         assert_eq!(seen, ReplicaState::Alone);
-        assert_eq!(target(&postgres).await, ServerRole::Replica);
-        let seen = watcher.seen();
+        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
+        let seen = watcher.take_queries();
         for target in [ServerRole::Primary, ServerRole::Replica] {
             assert!(
                 seen.iter()
-                    .any(|(name, of, _)| *name == "role" && *of == target)
+                    .any(|(name, role, _)| *name == "role" && *role == target)
             );
         }
     }
@@ -127,7 +127,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     let mut is_prompt = false;
     for _ in 0..3 {
         replica.freeze();
-        let reader = tokio::time::timeout(Duration::from_secs(10), target(&postgres)).await;
+        let reader = tokio::time::timeout(Duration::from_secs(10), read_target(&postgres)).await;
         if let Ok(target) = reader {
             assert_eq!(target, ServerRole::Primary);
             is_prompt = true;
@@ -138,7 +138,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     }
     assert!(is_prompt, "three readers had to wait");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
-    assert_eq!(target(&postgres).await, ServerRole::Primary);
+    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
     replica.thaw();
     check_until(&postgres, ReplicaState::Fresh).await;
 }
@@ -169,9 +169,9 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     assert!(is_cut());
     primary.sql("postgres", "CREATE TABLE t (n int)");
     check_replica(&postgres).await;
-    watcher.pass(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
+    watcher.advance(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
     assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-    assert_eq!(target(&postgres).await, ServerRole::Primary);
+    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     let database = Server::shared(Version::Distribution).database();
     let postgres = open(&database.url);
     assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
-    assert_eq!(target(&postgres).await, ServerRole::Primary);
+    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
     // a server that is not a replica is always up to date
     let mut settings = options(&database.url);
     settings.read_url = Some(database.url.clone());

@@ -59,11 +59,11 @@ async fn only_one_of_many_nodes_migrates() {
         open(&database.url),
         open(&database.url),
     );
-    let all = tokio::join!(one.migrate(), two.migrate(), three.migrate());
+    let results = tokio::join!(one.migrate(), two.migrate(), three.migrate());
     let mut from = [
-        all.0.unwrap().from,
-        all.1.unwrap().from,
-        all.2.unwrap().from,
+        results.0.unwrap().from,
+        results.1.unwrap().from,
+        results.2.unwrap().from,
     ];
     from.sort_unstable();
     let known = known_version();
@@ -81,10 +81,10 @@ async fn a_newer_schema_is_not_changed() {
     let postgres = open(&database.url);
     postgres.migrate().await.unwrap();
     let newer = known_version() + 1;
-    let later = format!(
+    let insert_newer = format!(
         "INSERT INTO ampora_schema_history SELECT {newer}, 'later', applied_on, '1' FROM ampora_schema_history LIMIT 1"
     );
-    server.sql(&database.name, &later);
+    server.sql(&database.name, &insert_newer);
     for error in [
         postgres.check().await.unwrap_err(),
         postgres.migrate().await.unwrap_err(),
@@ -145,8 +145,9 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
         for _ in 1..size.min(4) {
             held.push(proxied.primary().await.unwrap());
         }
-        for one in &held {
-            one.without_transaction("one", Purpose::Read, "SELECT 1")
+        for connection in &held {
+            connection
+                .without_transaction("one", Purpose::Read, "SELECT 1")
                 .await
                 .unwrap();
         }

@@ -70,7 +70,7 @@ async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
     Ok(rows.into_iter().any(is_on))
 }
 
-fn root(dir: &Path, name: &str, pem: &str) -> String {
+fn write_pem(dir: &Path, name: &str, pem: &str) -> String {
     let path = dir.join(name);
     fs::write(&path, pem).unwrap();
     path.display().to_string()
@@ -81,8 +81,8 @@ async fn each_mode_verifies_what_it_promises() {
     let ours = Authority::new("ours.example");
     let theirs = Authority::new("theirs.example");
     let dir = tempfile::tempdir().unwrap();
-    let ours_file = root(dir.path(), "ours.pem", &ours.pem);
-    let theirs_file = root(dir.path(), "theirs.pem", &theirs.pem);
+    let ours_file = write_pem(dir.path(), "ours.pem", &ours.pem);
+    let theirs_file = write_pem(dir.path(), "theirs.pem", &theirs.pem);
     for version in Version::ALL {
         let server = with_tls(version, &ours, "db.example");
         let url = |host: &str, database: &str, root: &str| {

@@ -16,14 +16,14 @@ pub(crate) struct Watcher {
 
 impl Watcher {
     /// Advances the clock.
-    pub(crate) fn pass(&self, time: Duration) {
-        let ms = u64::try_from(time.as_millis()).expect("a time");
+    pub(crate) fn advance(&self, time: Duration) {
+        let ms = u64::try_from(time.as_millis()).expect("the duration fits into u64");
         self.now_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
     /// Returns the queries since the last call.
-    pub(crate) fn seen(&self) -> Vec<(&'static str, ServerRole, f64)> {
-        std::mem::take(&mut *self.queries.lock().expect("a list"))
+    pub(crate) fn take_queries(&self) -> Vec<(&'static str, ServerRole, f64)> {
+        std::mem::take(&mut *self.queries.lock().expect("the lock is not poisoned"))
     }
 }
 
@@ -33,7 +33,7 @@ impl Observer for Watcher {
     }
 
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
-        let mut queries = self.queries.lock().expect("a list");
+        let mut queries = self.queries.lock().expect("the lock is not poisoned");
         queries.push((name, target, seconds));
     }
 }

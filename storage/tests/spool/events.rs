@@ -47,18 +47,20 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
         bytes,
         proptest::option::of(0..DOCUMENTS),
     )
-        .prop_map(|(of, kind, fence, at_ms, bytes, named)| Event {
-            at_ms,
-            agent: agent(of),
-            fence: Fence(fence),
-            kind,
-            body: Arc::from("b".repeat(bytes)),
-            document: named.map(|number| document(number).hash),
-        })
+        .prop_map(
+            |(agent_number, kind, fence, at_ms, bytes, document_number)| Event {
+                at_ms,
+                agent: agent(agent_number),
+                fence: Fence(fence),
+                kind,
+                body: Arc::from("b".repeat(bytes)),
+                document: document_number.map(|number| document(number).hash),
+            },
+        )
 }
 
 /// Returns the documents that events refer to.
 pub(crate) fn documents_of(events: &[Event]) -> Vec<Document> {
-    let named = events.iter().filter_map(|event| event.document);
-    named.map(|hash| document(hash.0[0])).collect()
+    let hashes = events.iter().filter_map(|event| event.document);
+    hashes.map(|hash| document(hash.0[0])).collect()
 }

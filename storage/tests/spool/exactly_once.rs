@@ -46,7 +46,7 @@ fn fault() -> impl Strategy<Value = Step> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let keep = select(
+    let policy = select(
         &[
             ShrinkPolicy::Collapse,
             ShrinkPolicy::Collapse,
@@ -58,7 +58,7 @@ fn step() -> impl Strategy<Value = Step> {
         5 => Just(Step::Flush),
         8 => Just(Step::Export),
         3 => fault(),
-        2 => (1..9_u64, keep).prop_map(|(share, keep)| Step::Shrink(share, keep)),
+        2 => (1..9_u64, policy).prop_map(|(eighths, policy)| Step::Shrink(eighths, policy)),
         1 => Just(Step::Reopen),
         2 => (0..12_usize).prop_map(Step::Crash),
         1 => Just(Step::Copy),
@@ -99,7 +99,7 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::Flush => world.flush(),
             Step::Export => drop(world.export()),
             Step::FailurePoint(fault) => world.fail_sink(fault),
-            Step::Shrink(share, keep) => world.shrink(share, keep),
+            Step::Shrink(eighths, policy) => world.shrink(eighths, policy),
             Step::Reopen => world.reopen(),
             Step::Crash(survivors) => world.crash(survivors),
             Step::Copy => world.copy(),

@@ -26,7 +26,7 @@ fn append_and_flush(spool: &Spool, events: u128) {
         document: None,
     };
     let events: Vec<Event> = (1..=events).map(event).collect();
-    spool.append(&events, &[]).expect("kept");
+    spool.append(&events, &[]).expect("appended");
     spool.flush().expect("flushed");
 }
 
@@ -47,7 +47,7 @@ fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<Expo
 fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     let mut lost = 0;
     loop {
-        let progress = step(exporter, spool, sink).expect("works");
+        let progress = step(exporter, spool, sink).expect("step succeeds");
         lost += progress.set_back;
         if !progress.more {
             return lost;
@@ -68,20 +68,24 @@ fn cursors_are_read_once_and_again_after_an_error() {
     append_and_flush(&spool, 5);
     for _ in 0..2 {
         assert_eq!(
-            step(&mut exporter, &spool, &sink).expect("works").exported,
+            step(&mut exporter, &spool, &sink)
+                .expect("step succeeds")
+                .exported,
             2
         );
     }
-    assert_eq!(sink.tables.lock().asked, 1);
+    assert_eq!(sink.tables.lock().cursor_requests, 1);
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     sink.tables.lock().fault = None;
     // the response was lost, but the event was stored
     assert_eq!(
-        step(&mut exporter, &spool, &sink).expect("works").exported,
+        step(&mut exporter, &spool, &sink)
+            .expect("step succeeds")
+            .exported,
         1
     );
-    assert_eq!(sink.tables.lock().asked, 2);
+    assert_eq!(sink.tables.lock().cursor_requests, 2);
     assert_eq!(numbers(&sink), [1, 2, 3, 4, 5]);
 }
 
@@ -118,10 +122,17 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     }
     sink.tables.lock().fault = None;
     let sizes = [2, 4, 8, 8].map(|size| {
-        let exported = step(&mut exporter, &spool, &sink).expect("works").exported;
+        let exported = step(&mut exporter, &spool, &sink)
+            .expect("step succeeds")
+            .exported;
         (exported, size)
     });
-    assert!(sizes.iter().all(|(is, size)| is == size), "{sizes:?}");
+    assert!(
+        sizes
+            .iter()
+            .all(|(exported_count, size)| exported_count == size),
+        "{sizes:?}"
+    );
 }
 
 #[test]
@@ -133,7 +144,7 @@ fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
     append_and_flush(&spool, 6);
     let latest = |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
     let seen = [0, 0, 0, 4, 4, 4].map(|expected| {
-        step(&mut exporter, &spool, &sink).expect("works");
+        step(&mut exporter, &spool, &sink).expect("step succeeds");
         (latest(&sink, 1), expected)
     });
     assert!(
@@ -142,7 +153,10 @@ fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
     );
     assert_eq!(spool.events(), 2, "events below both cursors are trimmed");
     let spool = open(&kv, 2);
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!(latest(&sink, 1), 6);
     assert_eq!(spool.streams(9).expect("read"), [spool.current()]);
 }
@@ -154,14 +168,23 @@ fn settle_writes_the_pending_latest_state_at_once() {
     let mut exporter = Exporter::new(limits(9, 99));
     append_and_flush(&spool, 3);
     let latest = || sink.tables.lock().cursors(StreamId(1)).latest;
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!(latest(), 0);
     exporter.settle();
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!((latest(), spool.events()), (3, 0));
     // only once: nothing is pending any more
     append_and_flush(&spool, 1);
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!(latest(), 3);
 }
 
@@ -173,7 +196,7 @@ fn a_sink_that_was_reset_receives_the_remaining_events_again() {
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
     for _ in 0..2 {
-        step(&mut exporter, &spool, &sink).expect("works");
+        step(&mut exporter, &spool, &sink).expect("step succeeds");
     }
     {
         let mut tables = sink.tables.lock();
@@ -195,7 +218,10 @@ fn events_that_neither_the_sink_nor_the_spool_has_are_counted() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 1));
     append_and_flush(&spool, 6);
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!(spool.events(), 0);
     {
         let mut tables = sink.tables.lock();
@@ -224,7 +250,10 @@ fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
     };
     sink.tables.lock().cursors.insert(StreamId(1), ahead);
     let mut exporter = Exporter::new(limits(2, 1));
-    while step(&mut exporter, &spool, &sink).expect("works").more {}
+    while step(&mut exporter, &spool, &sink)
+        .expect("step succeeds")
+        .more
+    {}
     assert_eq!(numbers(&sink), [1, 2]);
     let streams: Vec<StreamId> = {
         let tables = sink.tables.lock();
@@ -243,7 +272,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_by_the_next_process() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
-    step(&mut exporter, &spool, &sink).expect("works");
+    step(&mut exporter, &spool, &sink).expect("step succeeds");
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     kv.crash(0);

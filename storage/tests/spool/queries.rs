@@ -37,8 +37,8 @@ fn query() -> impl Strategy<Value = Query> {
     let time = || proptest::option::of(0..TIMES + 1);
     let some_kinds = prop::collection::vec(kinds(), 0..3);
     (0..AGENTS, time(), time(), some_kinds, 1..9_u16).prop_map(
-        |(of, since_ms, until_ms, kinds, limit)| Query {
-            agent: agent(of),
+        |(agent_number, since_ms, until_ms, kinds, limit)| Query {
+            agent: agent(agent_number),
             since_ms,
             until_ms,
             kinds,
@@ -52,7 +52,7 @@ fn query() -> impl Strategy<Value = Query> {
 type ReferenceModel = BTreeMap<Position, (NodeId, Event)>;
 
 fn expected(
-    naive: &ReferenceModel,
+    model: &ReferenceModel,
     readable: impl Fn(&Position) -> bool,
     query: &Query,
 ) -> Vec<Item> {
@@ -64,7 +64,7 @@ fn expected(
             && query.until_ms.is_none_or(|until| event.at_ms < until)
             && query.below.is_none_or(|below| **position < below)
     };
-    let items = naive.iter().rev().filter(wanted);
+    let items = model.iter().rev().filter(wanted);
     let item = |(position, (node, event)): (&Position, &(NodeId, Event))| Item {
         position: *position,
         node: *node,
@@ -101,11 +101,13 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     };
     let mut spool = open(kv, 0, limits).expect("opens");
     let mut count = 0;
-    let mut naive = ReferenceModel::new();
+    let mut model = ReferenceModel::new();
     for step in steps {
         match step {
             Step::Append(events) => {
-                spool.append(&events, &documents_of(&events)).expect("kept");
+                spool
+                    .append(&events, &documents_of(&events))
+                    .expect("appended");
                 for event in events {
                     count += 1;
                     let position = Position {
@@ -113,7 +115,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                         stream: spool.current().id,
                         seq: count,
                     };
-                    naive.insert(position, (spool.current().node, event));
+                    model.insert(position, (spool.current().node, event));
                 }
             }
             Step::Flush => drop(spool.flush().expect("flushed")),
@@ -126,7 +128,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
             }
             Step::Expire(before) => {
                 while spool.expire(before).expect("removed").more {}
-                naive.retain(|position, _| position.at_ms >= before);
+                model.retain(|position, _| position.at_ms >= before);
             }
             Step::Trim(upto) => {
                 let stream = spool.streams(1).expect("read")[0].id;
@@ -137,7 +139,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                     upto
                 };
                 while spool.trim(stream, upto).expect("removed").more {}
-                naive.retain(|position, _| position.stream != stream || position.seq > upto);
+                model.retain(|position, _| position.stream != stream || position.seq > upto);
             }
         }
     }
@@ -145,10 +147,10 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     let flushed = spool.flushed();
     let readable = |position: &Position| position.stream != current || position.seq <= flushed;
     for query in queries {
-        assert_eq!(all_pages(&spool, query), expected(&naive, readable, query));
+        assert_eq!(all_pages(&spool, query), expected(&model, readable, query));
     }
-    assert_eq!(spool.events(), naive.len() as u64);
-    let oldest = naive.keys().next().map(|position| position.at_ms);
+    assert_eq!(spool.events(), model.len() as u64);
+    let oldest = model.keys().next().map(|position| position.at_ms);
     assert_eq!(spool.oldest_at_ms().expect("read"), oldest);
     while spool.expire(u64::MAX).expect("removed").more {}
     assert_eq!((spool.events(), spool.bytes()), (0, 0));

@@ -35,14 +35,14 @@ fn numbers(spool: &Spool, stream: StreamId) -> Vec<u64> {
 fn a_crash_ends_a_stream_and_no_number_is_reused() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1).expect("opens");
-    spool.append(&[event(1, 2)], &[]).expect("kept");
+    spool.append(&[event(1, 2)], &[]).expect("appended");
     spool.flush().expect("flushed");
-    spool.append(&[event(2, 2)], &[]).expect("kept");
+    spool.append(&[event(2, 2)], &[]).expect("appended");
     assert_eq!(numbers(&spool, StreamId(1)), [1], "only what was flushed");
     kv.crash(0);
     assert!(open(&kv, 1).is_err(), "a stream ID can only be used once");
     let spool = open(&kv, 2).expect("opens");
-    spool.append(&[event(3, 2)], &[]).expect("kept");
+    spool.append(&[event(3, 2)], &[]).expect("appended");
     spool.flush().expect("flushed");
     assert_eq!(numbers(&spool, StreamId(1)), [1]);
     let read = spool.read(StreamId(2), 0, 9, usize::MAX).expect("read");
@@ -54,7 +54,7 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
         .map(|one| one.id.0)
         .collect();
     assert_eq!(streams, [1, 2]);
-    let latest = spool.latest().expect("read").expect("there");
+    let latest = spool.latest().expect("read").expect("the value exists");
     assert_eq!(
         (latest.at_ms, latest.stream, latest.seq),
         (3, StreamId(2), 1)
@@ -66,7 +66,7 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
 fn existing_events_are_durable_before_they_can_be_read() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1).expect("opens");
-    spool.append(&[event(1, 2)], &[]).expect("kept");
+    spool.append(&[event(1, 2)], &[]).expect("appended");
     let spool = open(&kv, 2).expect("opens");
     assert_eq!(numbers(&spool, StreamId(1)), [1]);
     assert_eq!(kv.unflushed(), 0);
@@ -80,17 +80,17 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
         hash: BodyHash([7; 32]),
         body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
     };
-    let naming = |at_ms| Event {
+    let referring = |at_ms| Event {
         document: Some(document.hash),
         ..event(at_ms, 2)
     };
     let one = [document.clone()];
     spool
-        .append(&[naming(1), event(2, 2), naming(3)], &one)
-        .expect("kept");
+        .append(&[referring(1), event(2, 2), referring(3)], &one)
+        .expect("appended");
     let once = spool.bytes();
     assert!(once < 2 * DOCUMENT_BYTES_MAX as u64);
-    spool.append(&[naming(4)], &one).expect("kept");
+    spool.append(&[referring(4)], &one).expect("appended");
     assert!(spool.bytes() < once + 1000, "only the event takes space");
     spool
         .append(
@@ -100,7 +100,7 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
                 ..document.clone()
             }],
         )
-        .expect("kept");
+        .expect("stored");
     assert_eq!(
         spool.document(BodyHash([8; 32])).expect("read"),
         None,
@@ -131,17 +131,17 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
         hash: BodyHash([7; 32]),
         body: Arc::from("{}"),
     };
-    let naming = Event {
+    let referring = Event {
         document: Some(document.hash),
         ..event(1, 2)
     };
     spool
-        .append(std::slice::from_ref(&naming), &[])
-        .expect("kept");
+        .append(std::slice::from_ref(&referring), &[])
+        .expect("appended");
     assert_eq!(spool.document(document.hash).expect("read"), None);
     spool
-        .append(&[naming], std::slice::from_ref(&document))
-        .expect("kept");
+        .append(&[referring], std::slice::from_ref(&document))
+        .expect("appended");
     assert_eq!(
         spool.document(document.hash).expect("read"),
         Some(document.clone())
@@ -167,7 +167,7 @@ fn a_batch_with_an_oversized_event_is_rejected_completely() {
     assert_eq!(spool.events(), 0);
     spool
         .append(&[event(1, EVENT_BYTES_MAX)], &[])
-        .expect("kept");
+        .expect("appended");
     assert_eq!(spool.events(), 1);
 }
 
@@ -182,12 +182,12 @@ fn a_batch_of_the_store_is_never_too_large() {
             body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
         })
         .collect();
-    let naming = |document: &Document| Event {
+    let referring = |document: &Document| Event {
         document: Some(document.hash),
         ..event(1, EVENT_BYTES_MAX)
     };
-    let events: Vec<Event> = documents.iter().map(naming).collect();
-    spool.append(&events, &documents).expect("kept");
+    let events: Vec<Event> = documents.iter().map(referring).collect();
+    spool.append(&events, &documents).expect("appended");
     assert!(kv.unflushed() >= 12, "each event is a batch");
     while spool.expire(9).expect("removed").more {}
     assert_eq!(spool.bytes(), 0);
@@ -198,7 +198,7 @@ fn a_page_is_limited_in_bytes_and_has_a_continuation() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1).expect("opens");
     let events: Vec<Event> = (0..100).map(|n| event(n, EVENT_BYTES_MAX)).collect();
-    spool.append(&events, &[]).expect("kept");
+    spool.append(&events, &[]).expect("appended");
     spool.flush().expect("flushed");
     let mut query = Query {
         agent: events[0].agent,
@@ -206,7 +206,7 @@ fn a_page_is_limited_in_bytes_and_has_a_continuation() {
         until_ms: None,
         kinds: Vec::new(),
         below: None,
-        limit: u16::try_from(PAGE_MAX).expect("small"),
+        limit: u16::try_from(PAGE_MAX).expect("fits the type"),
     };
     let mut pages = Vec::new();
     loop {
@@ -229,10 +229,10 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     };
     let spool = Spool::open(Arc::new(kv), NodeId(1), StreamId(1), limits).expect("opens");
     let events: Vec<Event> = (0..100).map(|n| event(n, 1000)).collect();
-    spool.append(&events, &[]).expect("kept");
+    spool.append(&events, &[]).expect("appended");
     spool.flush().expect("flushed");
-    spool.sent(StreamId(1), 20).expect("known");
-    spool.sending(StreamId(1), 30).expect("known");
+    spool.sent(StreamId(1), 20).expect("cursor is stored");
+    spool.sending(StreamId(1), 30).expect("cursor is stored");
     let cap = spool.bytes();
     assert_eq!(
         spool.shrink_to(cap, ShrinkPolicy::Oldest).expect("shrinks"),
@@ -271,14 +271,16 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
 fn collapsing_keeps_the_last_event_by_fence_then_time() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1).expect("opens");
-    let with = |fence, at_ms| Event {
+    let event_with = |fence, at_ms| Event {
         fence: Fence(fence),
         ..event(at_ms, 1000)
     };
-    let first = [with(2, 5), with(1, 9), with(2, 3)];
-    spool.append(&first, &[]).expect("kept");
+    let first = [event_with(2, 5), event_with(1, 9), event_with(2, 3)];
+    spool.append(&first, &[]).expect("appended");
     let spool = open(&kv, 2).expect("opens");
-    spool.append(&[with(2, 5), with(1, 99)], &[]).expect("kept");
+    spool
+        .append(&[event_with(2, 5), event_with(1, 99)], &[])
+        .expect("appended");
     spool.flush().expect("flushed");
     let mut collapsed = 0;
     loop {

@@ -31,7 +31,7 @@ pub(crate) struct Tables {
     pub(crate) documents: BTreeSet<BodyHash>,
     pub(crate) cursors: BTreeMap<StreamId, Cursors>,
     /// Number of requests for cursors.
-    pub(crate) asked: usize,
+    pub(crate) cursor_requests: usize,
     /// Number of requests that still succeed before the failure.
     pub(crate) fault: Option<(u8, FailurePoint)>,
 }
@@ -45,8 +45,8 @@ pub(crate) struct ModelSink {
 /// Keeps the later of two events, or the second one if they are equal.
 pub(crate) fn keep_newer(latest: &mut Latest, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
-    let held = latest.get(&key);
-    if held.is_none_or(|(_, held)| (held.fence, held.at_ms) <= (event.fence, event.at_ms)) {
+    let stored = latest.get(&key);
+    if stored.is_none_or(|(_, stored)| (stored.fence, stored.at_ms) <= (event.fence, event.at_ms)) {
         latest.insert(key, (event_key, event.clone()));
     }
 }
@@ -56,7 +56,7 @@ impl Tables {
         self.cursors.get(&stream).copied().unwrap_or_default()
     }
 
-    fn faulty<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, SinkError> {
+    fn with_fault<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, SinkError> {
         let fault = match &mut self.fault {
             Some((0, fault)) => Some(*fault),
             Some((left, _)) => {
@@ -77,8 +77,11 @@ impl Tables {
 
     fn write_events(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
-        let numbers = batch.events.iter().map(|one| one.seq);
-        assert!(numbers.clone().is_sorted_by(|a, b| a < b), "in order");
+        let numbers = batch.events.iter().map(|item| item.seq);
+        assert!(
+            numbers.clone().is_sorted_by(|a, b| a < b),
+            "events are out of order"
+        );
         assert!(
             numbers
                 .clone()
@@ -87,17 +90,21 @@ impl Tables {
         if cursors.events < batch.from {
             return cursors.events;
         }
-        let hashes: BTreeSet<BodyHash> = batch.documents.iter().map(|one| one.hash).collect();
-        assert_eq!(hashes.len(), batch.documents.len(), "each once");
+        let hashes: BTreeSet<BodyHash> = batch.documents.iter().map(|item| item.hash).collect();
+        assert_eq!(
+            hashes.len(),
+            batch.documents.len(),
+            "a document is repeated"
+        );
         self.documents.extend(hashes);
-        for one in batch.events.iter().filter(|one| one.seq > cursors.events) {
-            let named = one.event.document;
+        for item in batch.events.iter().filter(|item| item.seq > cursors.events) {
+            let document_hash = item.event.document;
             assert!(
-                named.is_none_or(|hash| self.documents.contains(&hash)),
+                document_hash.is_none_or(|hash| self.documents.contains(&hash)),
                 "{} arrives without its document",
-                one.seq
+                item.seq
             );
-            let row = (batch.stream.id, one.seq, one.event.clone());
+            let row = (batch.stream.id, item.seq, item.event.clone());
             self.events.push(row);
         }
         cursors.events = cursors.events.max(batch.upto);
@@ -107,8 +114,11 @@ impl Tables {
 
     fn write_latest(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
-        let numbers = batch.events.iter().map(|one| one.seq);
-        assert!(numbers.clone().is_sorted_by(|a, b| a < b), "in order");
+        let numbers = batch.events.iter().map(|item| item.seq);
+        assert!(
+            numbers.clone().is_sorted_by(|a, b| a < b),
+            "events are out of order"
+        );
         assert!(
             numbers
                 .clone()
@@ -121,8 +131,8 @@ impl Tables {
         if cursors.latest < batch.from {
             return cursors.latest;
         }
-        for one in batch.events.iter().filter(|one| one.seq > cursors.latest) {
-            keep_newer(&mut self.latest, (batch.stream.id, one.seq), &one.event);
+        for item in batch.events.iter().filter(|item| item.seq > cursors.latest) {
+            keep_newer(&mut self.latest, (batch.stream.id, item.seq), &item.event);
         }
         cursors.latest = cursors.latest.max(batch.upto);
         self.cursors.insert(batch.stream.id, cursors);
@@ -132,8 +142,8 @@ impl Tables {
 
 impl Sink for ModelSink {
     fn cursors(&self, stream: Stream) -> BoxFuture<'_, Result<Cursors, SinkError>> {
-        let result = self.tables.lock().faulty(|tables| {
-            tables.asked += 1;
+        let result = self.tables.lock().with_fault(|tables| {
+            tables.cursor_requests += 1;
             tables.cursors(stream.id)
         });
         ready(result).boxed()
@@ -143,7 +153,7 @@ impl Sink for ModelSink {
         let result = self
             .tables
             .lock()
-            .faulty(|tables| tables.write_events(batch));
+            .with_fault(|tables| tables.write_events(batch));
         ready(result).boxed()
     }
 
@@ -151,7 +161,7 @@ impl Sink for ModelSink {
         let result = self
             .tables
             .lock()
-            .faulty(|tables| tables.write_latest(batch));
+            .with_fault(|tables| tables.write_latest(batch));
         ready(result).boxed()
     }
 }

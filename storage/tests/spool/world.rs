@@ -33,16 +33,16 @@ pub(crate) struct World {
     /// Events that shrinking has reported as removed.
     counted: BTreeSet<EventKey>,
     /// Events that were missing on a restored copy of the disk.
-    gone: BTreeSet<EventKey>,
+    lost_by_restore: BTreeSet<EventKey>,
     /// The expected latest state, based on the events that could be merged.
     latest: Latest,
     /// Whether an older copy of the disk was restored. It contains events again that were counted as removed, and
     /// does not know what was sent.
-    is_copy: bool,
+    is_restored: bool,
     /// Whether the content of the sink is uncertain after a failed step or a crash.
-    doubt: bool,
-    /// Whether no event is missing that matters for the latest state.
-    whole: bool,
+    is_sink_uncertain: bool,
+    /// Whether all events that matter for the latest state still exist.
+    is_complete: bool,
 }
 
 fn open(disk: &CrashKv, number: u128, limits: SpoolLimits) -> Spool {
@@ -65,18 +65,18 @@ impl World {
             count: 0,
             flushed: BTreeMap::new(),
             counted: BTreeSet::new(),
-            gone: BTreeSet::new(),
+            lost_by_restore: BTreeSet::new(),
             latest: Latest::new(),
-            is_copy: false,
-            doubt: false,
-            whole: true,
+            is_restored: false,
+            is_sink_uncertain: false,
+            is_complete: true,
         }
     }
 
     pub(crate) fn append(&mut self, events: &[Event]) {
         self.spool
             .append(events, &documents_of(events))
-            .expect("kept");
+            .expect("appended");
         for event in events {
             self.count += 1;
             let event_key = (self.spool.current().id, self.count);
@@ -103,8 +103,8 @@ impl World {
         self.streams += 1;
         self.spool = open(&self.disk, self.streams, self.limits);
         self.exporter = Exporter::new(self.export_limits);
-        (self.doubt, self.count) = (true, 0);
-        self.settle();
+        (self.is_sink_uncertain, self.count) = (true, 0);
+        self.discard_lost_events();
     }
 
     pub(crate) fn crash(&mut self, survivors: usize) {
@@ -121,7 +121,7 @@ impl World {
     pub(crate) fn restore(&mut self) {
         let Some(copy) = &self.copy else { return };
         self.disk = copy.after_crash(0);
-        self.is_copy = true;
+        self.is_restored = true;
         self.reopen_restored();
     }
 
@@ -129,7 +129,7 @@ impl World {
         self.streams += 1;
         self.spool = open(&self.disk, self.streams, self.limits);
         self.exporter = Exporter::new(self.export_limits);
-        (self.doubt, self.whole) = (true, false);
+        (self.is_sink_uncertain, self.is_complete) = (true, false);
         self.count = 0;
         let stored_events = self.stored_events();
         let exported = self.exported();
@@ -146,13 +146,13 @@ impl World {
                 // the event exists again, and will be exported or counted again
                 self.counted.remove(event_key);
             } else if !exported.contains(event_key) && !self.counted.contains(event_key) {
-                self.gone.insert(*event_key);
+                self.lost_by_restore.insert(*event_key);
             }
         }
     }
 
-    /// Checks the stream that was interrupted by a crash: what remains is a prefix that includes everything flushed.
-    fn settle(&mut self) {
+    /// Stops expecting events that the previous stream lost. The rest is a prefix that includes all flushed events.
+    fn discard_lost_events(&mut self) {
         let stored_events = self.stored_events();
         let previous_stream = StreamId(self.streams - 1);
         let last = stored_events
@@ -171,11 +171,11 @@ impl World {
         for stream in self.spool.streams(usize::MAX).expect("read") {
             assert_eq!(stream.node, NodeId(1));
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
-            for one in read.expect("read") {
-                let event_key = (stream.id, one.seq);
+            for spooled in read.expect("read") {
+                let event_key = (stream.id, spooled.seq);
                 assert_eq!(
                     self.appended.get(&event_key),
-                    Some(&one.event),
+                    Some(&spooled.event),
                     "{event_key:?}"
                 );
                 event_keys.insert(event_key);
@@ -214,8 +214,8 @@ impl World {
         let progress = step.now_or_never().expect("the model never blocks");
         self.record_flushed();
         match &progress {
-            Ok(progress) => self.doubt &= progress.more,
-            Err(_) => self.doubt = true,
+            Ok(progress) => self.is_sink_uncertain &= progress.more,
+            Err(_) => self.is_sink_uncertain = true,
         }
         let tables = self.sink.tables.lock();
         for (stream, seq) in stored_events {
@@ -229,7 +229,7 @@ impl World {
         progress
     }
 
-    pub(crate) fn shrink(&mut self, share: u64, keep: ShrinkPolicy) {
+    pub(crate) fn shrink(&mut self, eighths: u64, policy: ShrinkPolicy) {
         let unflushed = |world: &Self| {
             let id = world.spool.current().id;
             let from = world.spool.flushed() + 1;
@@ -237,8 +237,8 @@ impl World {
         };
         let mut before = self.stored_events();
         before.extend(unflushed(self));
-        let cap = self.spool.bytes() * share / 8;
-        let shrunk = self.spool.shrink_to(cap, keep).expect("shrinks");
+        let cap = self.spool.bytes() * eighths / 8;
+        let shrunk = self.spool.shrink_to(cap, policy).expect("shrinks");
         self.record_flushed();
         let mut after = self.stored_events();
         after.extend(unflushed(self));
@@ -247,7 +247,7 @@ impl World {
         let lost: BTreeSet<EventKey> = removed.difference(&exported).copied().collect();
         let counted = shrunk.collapsed + shrunk.dropped;
         assert_eq!(counted + shrunk.exported, removed.len() as u64);
-        if self.is_copy {
+        if self.is_restored {
             let newly_lost = lost.difference(&self.counted).count();
             assert!(counted >= newly_lost as u64, "{lost:?}");
         } else {
@@ -258,15 +258,15 @@ impl World {
             );
         }
         let last = self.removed_latest_events(&removed, &after);
-        self.whole &= last.is_empty();
-        if shrunk.dropped == 0 && !self.is_copy {
+        self.is_complete &= last.is_empty();
+        if shrunk.dropped == 0 && !self.is_restored {
             assert!(
                 last.is_subset(&exported),
                 "{last:?} were the last events of their kind"
             );
         }
         if !shrunk.more {
-            assert!(self.spool.bytes() <= cap || self.doubt || after.is_empty());
+            assert!(self.spool.bytes() <= cap || self.is_sink_uncertain || after.is_empty());
         }
         self.counted.extend(lost);
     }
@@ -288,9 +288,10 @@ impl World {
                     && other.kind == event.kind
                     && (other.fence, other.at_ms, *event_key) > rank
             };
-            let held = latest.get(&(event.agent, event.kind));
-            let is_known =
-                held.is_some_and(|(event_key, held)| (held.fence, held.at_ms, *event_key) >= rank);
+            let stored = latest.get(&(event.agent, event.kind));
+            let is_known = stored.is_some_and(|(event_key, stored)| {
+                (stored.fence, stored.at_ms, *event_key) >= rank
+            });
             !is_known && !after.union(removed).any(is_newer)
         };
         removed.iter().filter(is_last).copied().collect()
@@ -310,8 +311,13 @@ impl World {
         }
         for event_key in self.appended.keys() {
             let is_flushed = event_key.1 <= self.flushed(event_key.0);
-            let homes = [&stored_events, &exported, &self.counted, &self.gone];
-            let is_somewhere = homes.iter().any(|home| home.contains(event_key));
+            let places = [
+                &stored_events,
+                &exported,
+                &self.counted,
+                &self.lost_by_restore,
+            ];
+            let is_somewhere = places.iter().any(|place| place.contains(event_key));
             assert!(is_somewhere || !is_flushed, "{event_key:?} was lost");
             if exported.contains(event_key) {
                 assert!(
@@ -336,7 +342,7 @@ impl World {
                 break;
             }
         }
-        assert!(idle > 0, "it ends");
+        assert!(idle > 0, "the export did not finish");
         assert_eq!((self.spool.events(), self.spool.bytes()), (0, 0));
         let streams = self.spool.streams(9).expect("read");
         assert_eq!(streams, [self.spool.current()], "other streams are removed");
@@ -345,7 +351,7 @@ impl World {
         let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
         let of_stream = left.iter().filter(|letter| !b"nx".contains(letter));
         assert!(of_stream.eq(b"is") && left.len() <= 4, "{left:?} is left");
-        if self.whole {
+        if self.is_complete {
             let mut all = Latest::new();
             for (event_key, event) in &self.appended {
                 keep_newer(&mut all, *event_key, event);

@@ -97,8 +97,8 @@ fn c_003_default_port() {
     let output = support::ampora(directory.path())
         .args(["check", "config"])
         .output()
-        .expect("the binary");
-    let text = String::from_utf8(output.stdout).expect("text");
+        .expect("the binary runs");
+    let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }
 

@@ -163,14 +163,14 @@ fn c_026_compression_answer() {
         let ws = Ws::try_open(server.opamp, Server::PATH, &headers)
             .unwrap_or_else(|status| panic!("{status}"));
         let mut extensions = ws
-            .accepted
+            .response_headers
             .iter()
             .filter(|(name, _)| name == "sec-websocket-extensions");
         let is_valid = extensions.all(|(_, value)| {
             value.contains("server_no_context_takeover")
                 && value.contains("client_no_context_takeover")
         });
-        assert!(is_valid, "{:?}", ws.accepted);
+        assert!(is_valid, "{:?}", ws.response_headers);
     }
 }
 
@@ -201,7 +201,7 @@ fn c_028_peer_that_does_not_read() {
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
     until_true("the sessions", || server.metric(sessions) >= 2.0);
     let before = server.peak_memory();
-    // 24 MB to a connection that is not read from now on
+    // the server pushes 24 MB, and the client stops reading
     server.assign(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
     until_true("the cut", || {
         assert_eq!(

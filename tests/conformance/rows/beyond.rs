@@ -58,7 +58,7 @@ pub(crate) const BEYOND: &[(&str, fn())] = &[
     ),
 ];
 
-/// Most log entries that an idle node writes within a few seconds, with a margin.
+/// Maximum number of log entries that an idle node writes within a few seconds, with a margin.
 const IDLE_ENTRIES_MAX: f64 = 10.0;
 
 fn log_index(server: &Server) -> f64 {
@@ -233,7 +233,7 @@ fn no_bytes_bring_the_server_down() {
                 let mut http = Http::connect(server.opamp);
                 let head = [http::head("GET", Server::PATH, &UPGRADE), bytes].concat();
                 http.try_send(&head);
-                http.end();
+                http.shutdown_write();
                 http.try_response();
             }
         }
@@ -283,12 +283,12 @@ fn a_restart_keeps_agents_and_assignments() {
     }
     for kill in [true, false, true] {
         server = if kill {
-            server.killed_and_started()
+            server.kill_and_restart()
         } else {
-            server.stopped_and_started()
+            server.stop_and_restart()
         };
         for (via, status, hash, uid, label, sequence) in &mut known {
-            let mut agent = Agent::known_as(&server, *via, *uid, label.clone());
+            let mut agent = Agent::with_uid(&server, *via, *uid, label.clone());
             agent.sequence = *sequence;
             let replies = agent.send_heartbeats(3);
             agent.wait_for_session();

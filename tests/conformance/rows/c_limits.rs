@@ -171,7 +171,7 @@ fn c_034_outbound_limit() {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
     // an offer that is too large does not prevent the reply that would contain it
-    let mut second = Agent::known_as(
+    let mut second = Agent::with_uid(
         &server,
         Via::WebSocket,
         messages::uid(),

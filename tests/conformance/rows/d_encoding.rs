@@ -48,8 +48,8 @@ pub(crate) const ROWS: &[Row] = &[
 
 pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-    encoder.write_all(bytes).expect("compressed");
-    encoder.finish().expect("compressed")
+    encoder.write_all(bytes).expect("compression succeeds");
+    encoder.finish().expect("compression succeeds")
 }
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> Response {
@@ -124,7 +124,7 @@ fn c_041_broken_gzip() {
 }
 
 /// Returns whether the response to a poll is compressed. Its content must be the same as without compression.
-fn compressed(server: &Server, accept: &[&str]) -> bool {
+fn is_response_compressed(server: &Server, accept: &[&str]) -> bool {
     let uid = messages::uid();
     let headers: Vec<_> = accept
         .iter()
@@ -173,11 +173,14 @@ fn c_042_response_compression() {
         hash
     );
     assert!(
-        !compressed(&server, &[]),
+        !is_response_compressed(&server, &[]),
         "without the header, nothing is compressed"
     );
-    assert!(!compressed(&server, &["gzip;q=0"]), "gzip is refused");
-    assert!(!compressed(&server, &["identity"]));
+    assert!(
+        !is_response_compressed(&server, &["gzip;q=0"]),
+        "gzip is refused"
+    );
+    assert!(!is_response_compressed(&server, &["identity"]));
 }
 
 fn c_043_accept_encoding() {
@@ -194,7 +197,7 @@ fn c_043_accept_encoding() {
         &["gzipped"],
         &[""],
     ] {
-        assert!(!compressed(&server, refusing), "{refusing:?}");
+        assert!(!is_response_compressed(&server, refusing), "{refusing:?}");
     }
     // all these spellings permit compression, but do not require it
     for permitting in [
@@ -207,7 +210,7 @@ fn c_043_accept_encoding() {
         &["gzip;q=nonsense"],
         &[",,gzip,"],
     ] {
-        compressed(&server, permitting);
+        is_response_compressed(&server, permitting);
     }
     for permitting in [
         &["gzip"][..],

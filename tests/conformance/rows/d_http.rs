@@ -261,14 +261,14 @@ fn c_050_new_connection_each_time() {
 }
 
 fn c_051_polls_to_any_node() {
-    let nodes = Server::two();
+    let nodes = Server::start_pair();
     assert!(
         (0..5).any(|_| polls_keep_one_session(&nodes)),
         "forwarded polls timed out in every attempt"
     );
 }
 
-/// Returns false if a forwarded poll timed out, as on a busy machine. The session is then meant to move.
+/// Returns false if a forwarded poll timed out, as on a busy machine. The session then moves to the other node.
 fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
     let takeovers = || nodes.each_ref().map(|node| node.metric(claimed));

@@ -1,4 +1,4 @@
-//! Clients that cause costs without sending a complete message.
+//! Clients that consume resources without sending a complete message.
 //!
 //! A limit closes each kind of connection and counts it, memory use is bounded, and other agents are served.
 
@@ -195,7 +195,7 @@ fn message_without_end_is_cut() {
             flood.is_finished()
         });
         latencies.assert_progress();
-        assert!(flood.join().expect("a flood") > 1_000);
+        assert!(flood.join().expect("no sender panics") > 1_000);
     });
     // the Close frame may be lost together with bytes in transit
     while let Some(frame) = ws.frame() {

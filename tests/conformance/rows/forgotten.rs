@@ -97,7 +97,7 @@ fn a_forgotten_agent_says_everything_again() {
     server.agent("its end", uid, |agent| agent["state"] == "disconnected");
     let (status, _) = server.request("DELETE", &format!("/agents/{uid}"), &Value::Null);
     assert_eq!(status, 204);
-    let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
+    let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
     assert_resends_full_state(agent);
 }

@@ -88,9 +88,9 @@ fn c_074_first_of_each_connection() {
         );
         known.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     for (via, uid, sequence, label) in known {
-        let mut agent = Agent::known_as(&server, via, uid, label);
+        let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         assert_eq!(
             agent.send_heartbeat().capabilities & 0x1,
@@ -151,7 +151,7 @@ fn c_079_nothing_unsupported() {
     let server = server::shared();
     for via in BOTH {
         let mut witness = Agent::introduced(&server, via);
-        let mut agent = Agent::known_as(&server, via, messages::uid(), witness.label.clone());
+        let mut agent = Agent::with_uid(&server, via, messages::uid(), witness.label.clone());
         agent.capabilities = 0x1;
         agent.send_part(|message| {
             message.agent_description = Some(messages::description(&[("conf", &witness.label)]));

@@ -117,7 +117,7 @@ fn c_094_gap_asks_for_full_state() {
         agent.sequence = 1;
         let reply = agent.send_part(|message| message.health = Some(messages::health(false, "x")));
         assert!(messages::requests_full_state(&reply), "{via:?}: 0, 1, 1");
-        // backwards
+        // the number goes backwards
         let mut agent = Agent::new(&server, via);
         agent.sequence = 5;
         agent.hello();
@@ -126,7 +126,7 @@ fn c_094_gap_asks_for_full_state() {
             [true],
             "{via:?}: 5, 2"
         );
-        // no number follows the last one
+        // the largest number has no successor
         let mut agent = Agent::new(&server, via);
         agent.sequence = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
@@ -157,9 +157,9 @@ fn c_095_unknown_agent_is_asked() {
             (via, agent.uid, agent.sequence, agent.label.clone())
         })
         .into();
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     for (via, uid, sequence, label) in known {
-        let mut agent = Agent::known_as(&server, via, uid, label);
+        let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         // a crash loses the sequence numbers but not the records, so there is at most one request
         let replies = agent.send_heartbeats(4);
@@ -252,7 +252,7 @@ fn c_100_damped_repetition() {
 fn c_101_agents_that_move_to_another_node() {
     // a node that shuts down passes the sequence numbers on, a killed node does not
     for (leave, requests_max) in [(stop as fn(Server), 0), (drop, 1)] {
-        let [stays, leaves] = Server::two();
+        let [stays, leaves] = Server::start_pair();
         let moving = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaves, via);
             agent.send_heartbeats(3);
@@ -263,7 +263,7 @@ fn c_101_agents_that_move_to_another_node() {
         });
         leave(leaves);
         for (via, uid, sequence, label, before) in moving {
-            let mut agent = Agent::known_as(&stays, via, uid, label);
+            let mut agent = Agent::with_uid(&stays, via, uid, label);
             agent.sequence = sequence;
             let replies = agent.send_heartbeats(4);
             let requests = replies
@@ -285,7 +285,7 @@ fn c_101_agents_that_move_to_another_node() {
 /// Shuts a node down.
 fn stop(mut server: Server) {
     server.terminate();
-    assert!(server.ended().success(), "a successful shutdown");
+    assert!(server.wait_for_exit().success(), "a successful shutdown");
 }
 
 fn c_102_reconnect_without_report() {

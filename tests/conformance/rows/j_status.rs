@@ -415,7 +415,7 @@ fn c_116_huge_reports() {
 }
 
 /// Returns a health tree with this number of levels.
-fn deep(levels: usize) -> Vec<u8> {
+fn deep_health_tree(levels: usize) -> Vec<u8> {
     let mut tree = vec![0x08, 1];
     for _ in 1..levels {
         let entry = [messages::field(1, b"c"), messages::field(2, &tree)].concat();
@@ -431,7 +431,12 @@ fn c_117_malformed_text_and_depth() {
         let mut agent = Agent::introduced(&server, via);
         let bad_text = messages::field(5, &messages::field(3, b"\xF0\x28\x8C\x28"));
         let bad_key = messages::field(5, &messages::field(6, &messages::field(1, b"\xFF")));
-        for part in [bad_text, bad_key, deep(200), deep(20_000)] {
+        for part in [
+            bad_text,
+            bad_key,
+            deep_health_tree(200),
+            deep_health_tree(20_000),
+        ] {
             let body = [agent.message().encode_to_vec(), part].concat();
             let reply = agent.request_bytes(&body);
             assert!(messages::is_bad_request(&reply), "{via:?}: {reply:?}");
@@ -446,7 +451,7 @@ fn c_117_malformed_text_and_depth() {
             view["health"]["status"], "StatusOK",
             "the malformed messages are ignored: {view}"
         );
-        let body = [agent.message().encode_to_vec(), deep(20)].concat();
+        let body = [agent.message().encode_to_vec(), deep_health_tree(20)].concat();
         assert_eq!(
             agent.request_bytes(&body).error_response,
             None,

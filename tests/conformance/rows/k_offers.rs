@@ -132,7 +132,7 @@ fn c_141_offer_beside_the_flag() {
     for via in BOTH {
         let label = messages::name();
         let hash = server.assign_yaml(&label, "a: 1\n");
-        let mut agent = Agent::known_as(&server, via, messages::uid(), label.clone());
+        let mut agent = Agent::with_uid(&server, via, messages::uid(), label.clone());
         agent.sequence = 17;
         // the report is incomplete: the agent announces health reports but has sent none
         let reply = agent.send_part(|message| {

@@ -168,7 +168,7 @@ fn c_120_hash_tells_contents_apart() {
         variants.len(),
         "every difference changes the hash"
     );
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     assert_eq!(
         hashes(&server, "two"),
         first,
@@ -275,7 +275,7 @@ fn c_125_fresh_agent() {
     for via in BOTH {
         let label = messages::name();
         let hash = server.assign_yaml(&label, "a: 1\n");
-        let mut agent = Agent::known_as(&server, via, messages::uid(), label);
+        let mut agent = Agent::with_uid(&server, via, messages::uid(), label);
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, Applying);

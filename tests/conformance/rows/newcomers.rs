@@ -32,13 +32,14 @@ pub(crate) const NEWCOMERS: &[(&str, fn())] = &[
     ),
 ];
 
-/// Number of agents that connect at the same time, and how many each thread connects one after another.
-const AT_A_TIME: usize = 10;
-const IN_TURN: usize = 20;
+/// Number of threads that connect agents at the same time.
+const THREADS: usize = 10;
+/// Number of agents that each thread connects, one after another.
+const AGENTS_PER_THREAD: usize = 20;
 
 /// Creates a group for all agents, and one with a higher priority for `conf=prod`. Returns the configuration hash of
 /// the latter.
-fn everyone_and_prod(server: &Server) -> Vec<u8> {
+fn create_groups(server: &Server) -> Vec<u8> {
     let file = |body: &'static str| [("", "text/yaml", body.as_bytes())];
     for (name, selector, body) in [
         ("everyone", "*", "everyone: 1\n"),
@@ -60,10 +61,10 @@ fn everyone_and_prod(server: &Server) -> Vec<u8> {
 
 fn new_agents_are_offered_what_their_own_group_runs() {
     let server = Server::start(&[]);
-    let hash = everyone_and_prod(&server);
+    let hash = create_groups(&server);
     let connect_agents = |via: Via| {
-        for _ in 0..IN_TURN / BOTH.len() {
-            let mut agent = Agent::known_as(&server, via, messages::uid(), "prod".to_owned());
+        for _ in 0..AGENTS_PER_THREAD / BOTH.len() {
+            let mut agent = Agent::with_uid(&server, via, messages::uid(), "prod".to_owned());
             agent.hello();
             assert_eq!(agent.offer().config_hash, hash, "{via:?}: the first offer");
             agent.report(&hash, Applied);
@@ -72,22 +73,22 @@ fn new_agents_are_offered_what_their_own_group_runs() {
         }
     };
     thread::scope(|scope| {
-        for _ in 0..AT_A_TIME {
+        for _ in 0..THREADS {
             scope.spawn(|| BOTH.into_iter().for_each(connect_agents));
         }
     });
     until_true("all agents are connected", || {
-        server.get("/agents")["total"] == AT_A_TIME * IN_TURN
+        server.get("/agents")["total"] == THREADS * AGENTS_PER_THREAD
     });
 }
 
 /// Some clients lose their first message before the connection is open.
 fn an_agent_without_a_description_is_in_no_list() {
     let server = Server::start(&[]);
-    let hash = everyone_and_prod(&server);
+    let hash = create_groups(&server);
     for via in BOTH {
         let total = server.get("/agents")["total"].as_u64();
-        let mut agent = Agent::known_as(&server, via, messages::uid(), "prod".to_owned());
+        let mut agent = Agent::with_uid(&server, via, messages::uid(), "prod".to_owned());
         agent.sequence = 2;
         assert!(
             messages::requests_full_state(&agent.send_heartbeat()),
@@ -116,10 +117,10 @@ fn an_agent_without_a_description_is_in_no_list() {
     }
 }
 
-/// If an agent changes often, the fleet is informed only after some seconds.
+/// The reports of an agent that changes often reach the fleet only after some seconds.
 fn another_description_leads_to_the_other_group_alone() {
     let server = Server::start(&[]);
-    let prod = everyone_and_prod(&server);
+    let prod = create_groups(&server);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let other = agent.offer().config_hash;
     assert_ne!(other, prod);
@@ -146,12 +147,12 @@ fn another_description_leads_to_the_other_group_alone() {
 /// Two agents on cloned machines: the next sequence number of the first one continues that of its clone.
 fn the_first_of_two_that_start_alike_describes_itself_again() {
     let server = Server::start(&[]);
-    let prod = everyone_and_prod(&server);
-    let mut first = Agent::known_as(&server, Via::WebSocket, messages::uid(), "prod".to_owned());
+    let prod = create_groups(&server);
+    let mut first = Agent::with_uid(&server, Via::WebSocket, messages::uid(), "prod".to_owned());
     first.hello();
     assert_eq!(first.offer().config_hash, prod);
     first.wait_for_session();
-    let mut clone = Agent::known_as(&server, Via::WebSocket, first.uid, "staging".to_owned());
+    let mut clone = Agent::with_uid(&server, Via::WebSocket, first.uid, "staging".to_owned());
     clone.hello();
     clone.wait_for_session();
     assert_eq!(

@@ -92,8 +92,8 @@ fn c_210_generous_window() {
     let output = support::ampora(directory.path())
         .args(["check", "config"])
         .output()
-        .expect("the binary");
-    let text = String::from_utf8(output.stdout).expect("text");
+        .expect("the binary runs");
+    let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("heartbeat_window_seconds: 90"), "{text}");
 }
 

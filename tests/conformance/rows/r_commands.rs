@@ -145,9 +145,9 @@ fn c_242_at_most_once() {
         expect_restart(&mut agent);
         known.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     for (via, uid, sequence, label) in known {
-        let mut agent = Agent::known_as(&server, via, uid, label);
+        let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         let mut later = agent.send_heartbeats(2);
         agent.wait_for_session();

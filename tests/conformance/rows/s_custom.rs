@@ -123,7 +123,7 @@ fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
 
 fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
     let message = agent.next_that("a custom message", |m| m.custom_message.is_some());
-    message.custom_message.expect("one")
+    message.custom_message.expect("a custom message")
 }
 
 fn wait_for_delivery(agent: &Agent<'_>, path: &str, state: &str) {
@@ -294,8 +294,8 @@ fn c_254_lost_is_lost() {
     assert_eq!(next_custom_message(&mut agent).data[..], b"once"[..]);
     let (uid, sequence, label) = (agent.uid, agent.sequence, agent.label.clone());
     drop(agent);
-    let server = server.killed_and_started();
-    let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
+    let server = server.kill_and_restart();
+    let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
     let mut received = agent.send_heartbeats(2);
     agent.wait_for_session();

@@ -108,7 +108,7 @@ fn c_263_goodbye() {
         let mut agent = Agent::introduced(&server, via);
         let reply = agent.send_part(messages::goodbye);
         assert_eq!(reply.error_response, None);
-        // the connection is still open, so the disconnect message is decisive
+        // the connection is still open, so only the disconnect message can end the session
         wait_for_state(&server, agent.uid, "disconnected");
         let view = server.agent("no node owns the session", agent.uid, |agent| {
             agent["owner_node"].is_null()
@@ -151,7 +151,7 @@ fn c_265_lost_connection() {
 fn c_266_late_end_of_old_connection() {
     let server = server::shared();
     let mut first = Agent::introduced(&server, Via::WebSocket);
-    let mut second = Agent::known_as(&server, Via::WebSocket, first.uid, first.label.clone());
+    let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
     second.sequence = first.sequence;
     assert_eq!(second.send_heartbeat().error_response, None);
     // the server may have closed the first connection already
@@ -191,7 +191,7 @@ fn c_272_half_open_reconnect() {
     for with_report in [false, true] {
         let first = Agent::introduced(&server, Via::WebSocket);
         // the first connection stays open but is silent
-        let mut second = Agent::known_as(&server, Via::WebSocket, first.uid, first.label.clone());
+        let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
         second.sequence = first.sequence;
         let mut replies = if with_report {
             second.sequence = 0;
@@ -294,7 +294,7 @@ fn c_280_moving_between_transports() {
     let server = server::shared();
     for (from, to) in [(Via::WebSocket, Via::Http), (Via::Http, Via::WebSocket)] {
         let first = Agent::introduced(&server, from);
-        let mut second = Agent::known_as(&server, to, first.uid, first.label.clone());
+        let mut second = Agent::with_uid(&server, to, first.uid, first.label.clone());
         second.sequence = first.sequence;
         let reply = second.send_heartbeat();
         assert_eq!(

@@ -55,7 +55,7 @@ fn assigned_uid(reply: &ServerToAgent) -> Option<Uuid> {
 
 /// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether it was
 /// the first agent, and the new UID.
-fn contest(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
+fn alternate_until_reassigned(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
     report(first, "first");
     first.wait_for_session();
     for _ in 0..6 {
@@ -72,8 +72,8 @@ fn contest(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
 fn c_273_duplicates_are_found() {
     let server = server::shared();
     let mut first = Agent::new(&server, Via::WebSocket);
-    let mut second = Agent::known_as(&server, Via::WebSocket, first.uid, first.label.clone());
-    contest(&mut first, &mut second);
+    let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
+    alternate_until_reassigned(&mut first, &mut second);
     let uid = first.uid.to_string();
     until_true("a log message for the operator", || {
         let log = server.log();
@@ -88,7 +88,7 @@ fn c_273_duplicates_are_found() {
 fn five_clones_are_told_apart(server: &server::Server, via: Via) {
     let first = Agent::new(server, via);
     let (shared, label) = (first.uid, first.label.clone());
-    let others = (1..5).map(|_| Agent::known_as(server, via, shared, label.clone()));
+    let others = (1..5).map(|_| Agent::with_uid(server, via, shared, label.clone()));
     let hosts = (0..).map(|number| format!("clone-{number}-{shared}"));
     let mut clones: Vec<_> = [first].into_iter().chain(others).zip(hosts).collect();
     for (clone, host) in &mut clones {
@@ -118,8 +118,8 @@ fn five_clones_are_told_apart(server: &server::Server, via: Via) {
 fn c_274_newcomer_gets_a_uid() {
     let server = server::shared();
     let mut first = Agent::new(&server, Via::WebSocket);
-    let mut second = Agent::known_as(&server, Via::WebSocket, first.uid, first.label.clone());
-    let (first_lost, uid) = contest(&mut first, &mut second);
+    let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
+    let (first_lost, uid) = alternate_until_reassigned(&mut first, &mut second);
     assert!(!first_lost, "the first agent keeps the UID");
     assert_eq!(uid.get_version_num(), 7);
     second.uid = uid;
@@ -158,8 +158,8 @@ fn c_276_duplicates_over_http() {
         (Via::Http, Via::WebSocket),
     ] {
         let mut first = Agent::new(&server, one);
-        let mut second = Agent::known_as(&server, other, first.uid, first.label.clone());
-        let (first_lost, uid) = contest(&mut first, &mut second);
+        let mut second = Agent::with_uid(&server, other, first.uid, first.label.clone());
+        let (first_lost, uid) = alternate_until_reassigned(&mut first, &mut second);
         assert!(
             !first_lost,
             "{one:?}, {other:?}: the first agent keeps the UID"

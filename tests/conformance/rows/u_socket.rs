@@ -44,7 +44,7 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 /// Time limit for the end of a connection after its Close frame was answered.
-const PROMPTLY: Duration = Duration::from_millis(2500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 fn c_268_close_frame() {
     let mut server = Server::start(&["node.drain_seconds=5"]);
@@ -59,7 +59,7 @@ fn c_268_close_frame() {
     // in the closing handshake, TCP ends after the answer
     going_away.ws().send(CLOSE, &1001_u16.to_be_bytes());
     assert_eq!(going_away.end(), End::Cut);
-    assert!(server.ended().success());
+    assert!(server.wait_for_exit().success());
 }
 
 fn c_269_close_is_answered() {
@@ -70,7 +70,7 @@ fn c_269_close_is_answered() {
         &[0x03, 0xE9, b'b', b'y', b'e'],
     ] {
         // one response may be delayed because the machine pauses
-        let is_prompt = (0..3).any(|_| time_close_handshake(&server, payload) < PROMPTLY);
+        let is_prompt = (0..3).any(|_| time_close_handshake(&server, payload) < CLOSE_TIMEOUT);
         assert!(is_prompt, "{payload:?}: three answers were late");
     }
 }
@@ -112,7 +112,7 @@ fn c_270_orderly_stop() {
         assert_eq!(ws.end(), End::Close(1001));
         ws.try_send(0x80 | CLOSE, &1001_u16.to_be_bytes());
     }
-    assert!(server.ended().success(), "exit code 0");
+    assert!(server.wait_for_exit().success(), "exit code 0");
     // the server would wait for connections that do not end: four fifths of the shutdown time
     assert!(since.elapsed().as_secs() < 20, "{:?}", since.elapsed());
 }
@@ -125,7 +125,7 @@ fn c_271_refused_before_the_upgrade() {
         http.request("GET", Server::PATH, &UPGRADE, b"");
         let refused = http.response();
         assert_eq!(refused.status, 503, "{refused:?}");
-        let wait = refused.header("retry-after").expect("when to come back");
+        let wait = refused.header("retry-after").expect("a Retry-After header");
         assert!(wait.parse::<u32>().expect("whole seconds") >= 1, "{wait}");
     }
     for agent in &mut held {

@@ -75,7 +75,7 @@ fn poll(server: &Server, headers: &[(&str, &str)]) -> Response {
 }
 
 fn c_282_before_the_upgrade() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (_, token) = server.enrollment_token(&json!({}));
     let before = server.rejected("auth");
     assert_eq!(upgrade(&server, &[]).status, 401);
@@ -95,7 +95,7 @@ fn c_282_before_the_upgrade() {
 }
 
 fn c_283_status_401() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (id, token) = server.enrollment_token(&json!({}));
     server.revoke_enrollment(&id);
     let wrong = format!("amp_{}", "A".repeat(43));
@@ -113,7 +113,7 @@ fn c_283_status_401() {
 }
 
 fn c_284_challenge() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     for response in [upgrade(&server, &[]), poll(&server, &[])] {
         assert_eq!(response.status, 401);
         let challenge = response.header("www-authenticate").expect("a challenge");
@@ -129,7 +129,7 @@ fn add_server_label(server: &Server, agent: &Agent<'_>) {
 }
 
 fn c_285_polls() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (id, token) = server.enrollment_token(&json!({}));
     let (_, next) = server.enrollment_token(&json!({}));
     let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), &token);
@@ -161,7 +161,7 @@ fn c_285_polls() {
 }
 
 fn c_286_live_socket() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (id, token) = server.enrollment_token(&json!({}));
     let (_, other) = server.enrollment_token(&json!({}));
     let mut bystander = Agent::with_token(&server, Via::WebSocket, messages::uid(), &other);
@@ -186,7 +186,7 @@ fn c_286_live_socket() {
 }
 
 fn c_287_bound_to_the_agent() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (_, token) = server.enrollment_token(&json!({}));
     let (_, foreign) = server.enrollment_token(&json!({}));
     for (mine, theirs) in [
@@ -270,11 +270,11 @@ fn c_288_no_secret_leaves() {
         &[("Connection", "close")],
         b"",
     );
-    outputs.push(String::from_utf8(metrics.body).expect("text"));
+    outputs.push(String::from_utf8(metrics.body).expect("valid UTF-8"));
     until_true("a log", || server.log().contains("request answered"));
     outputs.push(server.log());
     let data = server.data_dir();
-    let server = server.stopped_and_started();
+    let server = server.stop_and_restart();
     outputs.push(server.log());
     for secret in &secrets {
         for text in &outputs {
@@ -291,7 +291,7 @@ fn c_288_no_secret_leaves() {
 }
 
 fn c_289_any_case() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (_, token) = server.enrollment_token(&json!({}));
     for name in [
         "Authorization",
@@ -326,7 +326,7 @@ fn c_290_slower() {
     };
     for request in [upgrade, poll] {
         let waits = (0..200).find_map(|_| wait(request(&server, &[])));
-        assert!(waits.expect("there is never a delay") >= 1);
+        assert!(waits.expect("a Retry-After header") >= 1);
     }
     // a client with a valid token is not delayed
     assert_eq!(messages::error(&agent.send_heartbeat()), None);

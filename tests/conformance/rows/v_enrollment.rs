@@ -21,7 +21,7 @@ fn token_uses(server: &Server, id: &str) -> Value {
 }
 
 pub(crate) fn uses_of_a_token_count_distinct_agents() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (id, token) = server.enrollment_token(&json!({"uses": 2}));
     let uids = [messages::uid(), messages::uid()];
     for (uid, via) in uids.into_iter().zip(BOTH) {
@@ -47,7 +47,7 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
 }
 
 pub(crate) fn an_expired_token_stops_new_agents_alone() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 8}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert!(is_served(&agent.hello()));
@@ -74,7 +74,7 @@ pub(crate) fn an_expired_token_stops_new_agents_alone() {
 }
 
 pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let site = messages::name();
     let labels = json!({"conf": site, "tier": "edge"});
     let (_, token) = server.enrollment_token(&json!({"labels": labels}));
@@ -119,14 +119,14 @@ pub(crate) fn places_survive_a_kill() {
     let mut agent = Agent::with_token(&server, Via::WebSocket, uid, &token);
     assert!(is_served(&agent.hello()));
     agent.wait_for_session();
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     assert_eq!(token_uses(&server, &id), 1);
     let mut again = Agent::with_token(&server, Via::WebSocket, uid, &token);
     assert!(is_served(&again.hello()));
     let mut foreign = Agent::with_token(&server, Via::WebSocket, uid, &other);
     assert!(messages::is_bad_request(&foreign.hello()));
     server.revoke_enrollment(&other_id);
-    let server = server.stopped_and_started();
+    let server = server.stop_and_restart();
     let mut late = Agent::with_token(&server, Via::Http, messages::uid(), &token);
     assert!(messages::is_bad_request(&late.hello()));
     let (status, _) = server.request(
@@ -139,7 +139,7 @@ pub(crate) fn places_survive_a_kill() {
 
 /// C-065: the agent connects with a temporary UID and receives a new UID.
 pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     for via in BOTH {
         let (id, token) = server.enrollment_token(&json!({"uses": 1}));
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
@@ -154,7 +154,7 @@ pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
 
 /// A server-assigned UID stays bound to its agent, even if another agent connects with the original UID.
 pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
-    let server = server::guarded();
+    let server = server::with_token_auth();
     let (_, token) = server.enrollment_token(&json!({}));
     let (_, foreign) = server.enrollment_token(&json!({}));
     for via in BOTH {

@@ -70,21 +70,21 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 /// Returns bodies that are malformed in different ways.
-fn malformed() -> Vec<Vec<u8>> {
+fn malformed_bodies() -> Vec<Vec<u8>> {
     let uid = messages::uid();
     let start = messages::field(1, uid.as_bytes());
     let mut bodies = vec![
         vec![0xFF; 40],
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
-        // a field that ends after the message
+        // a field whose length exceeds the message
         [&start[..], &[0x1A, 0x7F, 1]].concat(),
-        // a number that never ends
+        // a varint that never ends
         [&start[..], &[0x10], &[0xFF; 11]].concat(),
-        // health is a number
+        // health is encoded as a number
         [&start[..], &[0x28, 1]].concat(),
         // field number 0
         [&start[..], &[0x02, 0]].concat(),
-        // a group that does not end
+        // a protobuf group without an end tag
         [&start[..], &[0xA3, 0x06]].concat(),
     ];
     let bytes: [u8; 200] = ampora::entropy::bytes();
@@ -97,7 +97,7 @@ fn c_291_malformed_message() {
     for via in BOTH {
         let before = server.rejected("malformed");
         let mut agent = Agent::introduced(&server, via);
-        let bodies = malformed();
+        let bodies = malformed_bodies();
         for body in &bodies {
             let reply = agent.request_bytes(body);
             assert!(
@@ -135,7 +135,7 @@ fn c_292_text_explains() {
 
 fn c_293_error_in_a_200() {
     let server = server::shared();
-    for body in malformed() {
+    for body in malformed_bodies() {
         let response = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
         assert!(messages::is_bad_request(&read(&response)));
         assert_eq!(
@@ -252,7 +252,7 @@ fn c_298_flood_of_malformed_input() {
             pause();
         }
         latencies.assert_progress();
-        let sent = flood.join().expect("a flood");
+        let sent = flood.join().expect("no sender panics");
         assert!((10..100).contains(&sent), "{sent} answers in 6 s");
     });
 }

@@ -76,7 +76,7 @@ fn c_311_slow_start() {
     let server = server::shared();
     let label = messages::name();
     let mut agents: Vec<_> = (0..25)
-        .map(|_| Agent::known_as(&server, Via::WebSocket, messages::uid(), label.clone()))
+        .map(|_| Agent::with_uid(&server, Via::WebSocket, messages::uid(), label.clone()))
         .collect();
     for agent in &mut agents {
         assert_eq!(messages::error(&agent.hello()), None);
@@ -178,7 +178,7 @@ fn c_302_status_503() {
 
 fn c_303_retry_after() {
     for_each_refusal(&[], |refused| {
-        let wait = refused.header("retry-after").expect("a header");
+        let wait = refused.header("retry-after").expect("a Retry-After header");
         assert!(wait.parse::<u32>().is_ok(), "{wait}");
     });
 }
@@ -186,7 +186,7 @@ fn c_303_retry_after() {
 fn c_305_spread() {
     let waits = std::cell::RefCell::new(BTreeSet::new());
     for_each_refusal(&["opamp.accept_rate_per_second=2"], |refused| {
-        let wait = refused.header("retry-after").expect("a header");
+        let wait = refused.header("retry-after").expect("a Retry-After header");
         waits
             .borrow_mut()
             .insert(wait.parse::<u32>().expect("seconds"));

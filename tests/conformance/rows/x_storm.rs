@@ -66,7 +66,7 @@ fn c_306_throttled_agents_are_not_missed() {
         let since = Stopwatch::now();
         let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
-        let wait = refused.header("retry-after").expect("when to come back");
+        let wait = refused.header("retry-after").expect("a Retry-After header");
         let wait = wait.parse::<u64>().expect("seconds");
         if wait >= 9 {
             break (since, wait);
@@ -104,7 +104,9 @@ fn c_308_storm_of_connections() {
                         let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
                         latencies.record(since.elapsed());
                         if response.status == 503 {
-                            let wait = response.header("retry-after").expect("when to come back");
+                            let wait = response
+                                .header("retry-after")
+                                .expect("a Retry-After header");
                             assert!(wait.parse::<u64>().expect("seconds") >= 1);
                             refused += 1;
                         }
@@ -129,7 +131,7 @@ fn c_308_storm_of_connections() {
         }
         latencies.assert_progress();
         let ends = stormers.into_iter().map(|stormer| stormer.join());
-        ends.map(|end| end.expect("a storm")).sum()
+        ends.map(|end| end.expect("no client panics")).sum()
     });
     let allowed = 30.0 * (storm.elapsed().as_secs_f64() + 1.0) + 1.0;
     assert!(
@@ -139,7 +141,7 @@ fn c_308_storm_of_connections() {
     assert!(server.rejected("overload") >= before + refused as f64);
 }
 
-/// Agents that continue normally, although the server knows less than they do.
+/// Agents that continue their sessions after the server has lost some or all of their state.
 struct ReturningAgents<'a> {
     agents: Vec<Agent<'a>>,
     /// Size of one full state in bytes.
@@ -229,9 +231,9 @@ fn c_310_full_states_within_their_budget() {
             .as_array()
             .is_some_and(|items| items.len() == known.len())
     });
-    let server = server.killed_and_started();
+    let server = server.kill_and_restart();
     let agents = known.into_iter().map(|(uid, label, sequence, _)| {
-        let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
+        let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
         agent.sequence = sequence;
         agent
     });
@@ -253,7 +255,7 @@ fn c_312_queue_to_a_slow_client() {
     let socket = agent.ws().http.stream.try_clone().expect("a socket");
     TcpSocket::from_std_stream(socket)
         .set_recv_buffer_size(256 << 10)
-        .expect("a buffer");
+        .expect("the receive buffer size is set");
     let change = |agent: &Agent<'_>, number: usize| {
         let mut body = format!("change: {number}\n").into_bytes();
         body.resize(900_000, b'#');

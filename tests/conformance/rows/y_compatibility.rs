@@ -62,7 +62,7 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 /// Returns unknown fields of every wire type, including a group.
-fn unknown() -> Vec<u8> {
+fn unknown_fields() -> Vec<u8> {
     let mut bytes = Vec::new();
     let key = |number: u32, wire: u32, bytes: &mut Vec<u8>| {
         prost::encoding::encode_varint(u64::from(number << 3 | wire), bytes);
@@ -86,23 +86,23 @@ fn c_313_unknown_fields() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        // in the message, in a part, and in a part of a part
+        // at three levels of nesting
         let mut body = agent.message().encode_to_vec();
-        body.extend(unknown());
+        body.extend(unknown_fields());
         let description = messages::description(&[("conf", &agent.label)]);
         body.extend(messages::field(
             3,
-            &[description.encode_to_vec(), unknown()].concat(),
+            &[description.encode_to_vec(), unknown_fields()].concat(),
         ));
         let leaf = [
             messages::health(true, "StatusOK").encode_to_vec(),
-            unknown(),
+            unknown_fields(),
         ]
         .concat();
         let entry = [
             messages::field(1, b"leaf"),
             messages::field(2, &leaf),
-            unknown(),
+            unknown_fields(),
         ]
         .concat();
         let tree = [

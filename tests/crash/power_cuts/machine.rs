@@ -21,8 +21,8 @@ impl Machine {
     /// Creates a machine with an empty disk. All its files are in `home`.
     pub(crate) fn new(home: &Path) -> Self {
         let image = home.join("disk-0");
-        let file = fs::File::create(&image).expect("made");
-        file.set_len(DISK_BYTES).expect("sparse");
+        let file = fs::File::create(&image).expect("it can be created");
+        file.set_len(DISK_BYTES).expect("the image can be resized");
         run("mkfs.ext4", &["-q", "-F", text(&image)]);
         Self::boot(home, image)
     }
@@ -30,7 +30,7 @@ impl Machine {
     /// Mounts a disk. The file system only replays its journal.
     fn boot(home: &Path, image: PathBuf) -> Self {
         let at = home.join("mount");
-        fs::create_dir_all(&at).expect("made");
+        fs::create_dir_all(&at).expect("it can be created");
         let (disk, at) = (text(&image), text(&at));
         let mount = format!("mount -o loop '{disk}' '{at}' && echo mounted && exec sleep 3600");
         let mut holder = Command::new("unshare")
@@ -68,7 +68,7 @@ impl Machine {
     pub(crate) fn data(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
         let data = self.home.join("mount/data");
-        root.join(data.strip_prefix("/").expect("absolute"))
+        root.join(data.strip_prefix("/").expect("an absolute path"))
     }
 
     /// Copies the current content of the disk: everything that the file system has made durable, and what it happened
@@ -83,7 +83,7 @@ impl Machine {
     pub(crate) fn boot_again(self, image: PathBuf) -> Self {
         let (home, old) = (self.home.clone(), self.image.clone());
         drop(self);
-        fs::remove_file(old).expect("there");
+        fs::remove_file(old).expect("it exists");
         Self::boot(&home, image)
     }
 }
@@ -96,7 +96,7 @@ impl Drop for Machine {
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a path of text")
+    path.to_str().expect("a UTF-8 path")
 }
 
 fn run(program: &str, args: &[&str]) {

@@ -1,4 +1,4 @@
-//! Invitations: the two commands, bad tokens, names, and the end of a connection.
+//! Invitations: `regions invite` and `regions add`, bad tokens, name clashes, and disconnecting.
 
 use crate::regions::*;
 
@@ -16,12 +16,12 @@ fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
 
     // None of these attempts has spent the token.
     std::fs::write(us.home_of(1).join("eu.token"), &token).unwrap();
-    prints(
+    assert_prints(
         &us,
         "regions add eu --token-file eu.token",
         "region eu added",
     );
-    prints(&us, "regions list", "eu    reachable");
+    assert_prints(&us, "regions list", "eu    reachable");
     assert_eq!(us.get(1, "/summary")["cluster"]["name"], "us");
     assert_refused(
         add(&ap, "eu", &token),
@@ -61,7 +61,7 @@ fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
 }
 
 fn mistakes_are_refused([eu, us, ap]: [&Cluster; 3], token: &str, replaced: &str) {
-    let join = eu.token(1, &json!({}));
+    let join = eu.join_token(1, &json!({}));
     assert_refused(
         add(us, "eu", &join),
         "validation_failed",

@@ -1,24 +1,24 @@
-//! Merged lists, counts and events of three clusters that know each other in a circle.
+//! Merged lists, counts and events of three clusters that are connected in a ring.
 
 use crate::cluster::events::Events;
 use crate::regions::*;
 
 /// Reads all pages, two items at a time. Returns a field of each item with its region.
-fn walk(cluster: &Cluster, path: &str, pointer: &str) -> Vec<String> {
-    let (mut all, mut rest) = (Vec::new(), String::new());
+fn read_pages(cluster: &Cluster, path: &str, pointer: &str) -> Vec<String> {
+    let (mut items, mut cursor) = (Vec::new(), String::new());
     loop {
-        let (_, page) = get(cluster, &format!("{path}&limit=2{rest}"));
-        all.extend(
+        let (_, page) = get(cluster, &format!("{path}&limit=2{cursor}"));
+        items.extend(
             column(&page, pointer)
                 .iter()
                 .zip(column(&page, "/region"))
                 .map(|(value, region)| format!("{value}@{region}")),
         );
         let Some(token) = page["continue"].as_str() else {
-            return all;
+            return items;
         };
-        assert!(all.len() < 20, "{all:?}");
-        rest = format!("&continue={token}");
+        assert!(items.len() < 20, "{items:?}");
+        cursor = format!("&continue={token}");
     }
 }
 
@@ -41,7 +41,7 @@ fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
         agents(&ap, &["z"]),
     ];
     for cluster in [&us, &eu] {
-        cluster.put(1, "idle");
+        cluster.put_group(1, "idle");
         cluster.assign(1, "edge", "a: 1");
     }
     eu.change(
@@ -50,13 +50,13 @@ fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
         "/groups/idle",
         &json!({"variables": {"password": "hunter2"}}),
     );
-    let shown = [&eu, &us].map(|from| {
+    let sees_secret = [&eu, &us].map(|from| {
         get(from, "/groups/idle?region=eu")
             .1
             .to_string()
             .contains("hunter2")
     });
-    assert_eq!(shown, [true, false]);
+    assert_eq!(sees_secret, [true, false]);
     lists_are_merged(&us);
     let uid = connected[0][0].uid;
     assert_eq!(
@@ -80,9 +80,9 @@ fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
         "agent_not_found",
         "no region",
     );
-    prints(&us, "agents list --region all", &format!("eu       {uid}"));
-    prints(&us, "status --region eu", "3 total");
-    prints(
+    assert_prints(&us, "agents list --region all", &format!("eu       {uid}"));
+    assert_prints(&us, "status --region eu", "3 total");
+    assert_prints(
         &us,
         "groups delete idle --region eu",
         "not a parameter of this call",
@@ -99,7 +99,7 @@ fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
     assert_eq!(column(&groups, "/region"), ["us"; 3]);
     assert_eq!(groups["incomplete"][0]["region"], "eu");
     assert!(
-        us.fails(1, &["groups", "list", "--region", "eu"])
+        us.run_failing(1, &["groups", "list", "--region", "eu"])
             .contains("eu has been unreachable since")
     );
     events.skip_to("\"state\":\"unreachable\"");
@@ -109,7 +109,7 @@ fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
     );
     eu.start_again(1);
     events.skip_to("\"state\":\"reachable\"");
-    eventually("the metric", SOON, || {
+    eventually("the metric", TIMEOUT, || {
         (us.metric(1, "ampora_region_reachable{region=\"eu\"}") == 1.0).then_some(())
     });
 }
@@ -117,12 +117,12 @@ fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
 fn lists_are_merged(us: &Cluster) {
     let mut sorted = ["a@eu", "aa@us", "ab@eu", "b@us", "c@eu"];
     assert_eq!(
-        walk(us, "/agents?region=*&sort=conf", "/labels/conf"),
+        read_pages(us, "/agents?region=*&sort=conf", "/labels/conf"),
         sorted
     );
     sorted.reverse();
     assert_eq!(
-        walk(
+        read_pages(
             us,
             "/agents?region=*&sort=-conf&fields=row&labels=conf",
             "/labels/conf"
@@ -130,15 +130,15 @@ fn lists_are_merged(us: &Cluster) {
         sorted
     );
     assert_eq!(
-        walk(us, "/agents?region=us&sort=conf", "/labels/conf"),
+        read_pages(us, "/agents?region=us&sort=conf", "/labels/conf"),
         ["aa@us", "b@us"]
     );
     assert_eq!(
-        walk(us, "/groups?region=*", "/name"),
+        read_pages(us, "/groups?region=*", "/name"),
         ["edge@eu", "edge@us", "idle@eu", "idle@us"]
     );
     assert_eq!(
-        walk(us, "/rollouts?region=*", "/group"),
+        read_pages(us, "/rollouts?region=*", "/group"),
         ["edge@eu", "edge@us"]
     );
     assert_eq!(get(us, "/agents/counts?region=*&by=name").1["total"], 5);
@@ -166,8 +166,8 @@ fn events_are_merged_and_resumed(eu: &Cluster, us: &Cluster) {
         std::iter::repeat_with(|| events.skip_to("id: eu~")).find(|line| line.contains("~us~"));
     let last_id = line.unwrap().replace("id: ", "");
     drop(events);
-    eu.put(1, "missed");
-    us.put(1, "missed");
+    eu.put_group(1, "missed");
+    us.put_group(1, "missed");
     open(&last_id).expect(
         &["eu", "us"].map(|region| ("group.changed", json!({"name": "missed", "region": region}))),
     );

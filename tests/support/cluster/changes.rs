@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{Cluster, SOON};
+use super::{Cluster, TIMEOUT};
 
 /// Pause before a change is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -32,7 +32,7 @@ impl Cluster {
         let began = Instant::now();
         loop {
             let (status, response) = self.keyed(slot, method.clone(), path, Some(body), &key);
-            if !matches!(status, 0 | 503 | 504) || began.elapsed() > SOON {
+            if !matches!(status, 0 | 503 | 504) || began.elapsed() > TIMEOUT {
                 return (status, response);
             }
             std::thread::park_timeout(RETRY_PAUSE);
@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     /// Creates a group.
-    pub(crate) fn put(&self, slot: u64, group: &str) {
+    pub(crate) fn put_group(&self, slot: u64, group: &str) {
         let body = json!({"selector": "a=b"});
         let path = format!("/groups/{group}");
         let (status, response) = self.change(slot, Method::PUT, &path, &body);

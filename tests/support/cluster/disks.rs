@@ -19,8 +19,8 @@ impl Cluster {
     /// Replaces the data directory of a stopped node by a copy.
     pub(crate) fn restore_disk(&self, slot: u64, copy: &Path) {
         let data = self.home_of(slot).join("data");
-        std::fs::remove_dir_all(&data).expect("removed");
-        std::fs::rename(copy, data).expect("put in place");
+        std::fs::remove_dir_all(&data).expect("it can be removed");
+        std::fs::rename(copy, data).expect("the copy can be moved");
     }
 }
 
@@ -32,7 +32,7 @@ fn copy_dir(from: &Path, to: &Path) {
         if entry.file_type().expect("a type").is_dir() {
             copy_dir(&entry.path(), &to);
         } else {
-            std::fs::copy(entry.path(), to).expect("copied");
+            std::fs::copy(entry.path(), to).expect("the file can be copied");
         }
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! Each node has its own data directory and loopback address, and tests use it through the REST API and the command
 //! line.
-//!
-//! A test suite includes this file next to `support`, together with `net`.
 
 mod changes;
 mod disks;
@@ -23,12 +21,15 @@ use crate::support::net::Net;
 use crate::support::{self, Node, eventually};
 
 /// Time limit for conditions that normally take a moment, generous enough for a very busy machine.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time limit for a call. A proposal waits up to ten seconds for its outcome.
 const CALL_WITHIN: Duration = Duration::from_secs(25);
 
-/// The nodes by ID. IDs follow the order of joining.
+/// A cluster of real processes.
+///
+/// Tests address a node by its *slot*: the number of its directory and its loopback address. Node IDs follow the order
+/// of joining, so they equal the slots if the nodes are started in order.
 pub(crate) struct Cluster {
     // must be dropped before the directory, because a failed test prints the logs of the nodes
     nodes: BTreeMap<u64, Node>,
@@ -73,32 +74,32 @@ pub(crate) fn roles(view: &Value) -> BTreeMap<u64, (String, bool)> {
 impl Cluster {
     /// Starts one node.
     pub(crate) fn of_one() -> Self {
-        Self::one(&[], None)
+        Self::create(&[], None)
     }
 
     /// Starts three voters.
     pub(crate) fn of_three() -> Self {
-        Self::of_one().three()
+        Self::of_one().grow_to_three()
     }
 
     /// Starts one node with settings that all later nodes have as well.
     pub(crate) fn one_with(settings: &[&str]) -> Self {
-        Self::one(settings, None)
+        Self::create(settings, None)
     }
 
     /// Starts three voters with settings.
     pub(crate) fn three_with(settings: &[&str]) -> Self {
-        Self::one(settings, None).three()
+        Self::create(settings, None).grow_to_three()
     }
 
     /// Starts three voters with a network that tests can interrupt.
     pub(crate) fn three_on_a_net(settings: &[&str]) -> Self {
-        Self::one(settings, Some(Net::between(&[1, 2, 3]))).three()
+        Self::create(settings, Some(Net::between(&[1, 2, 3]))).grow_to_three()
     }
 
-    fn one(settings: &[&str], net: Option<Net>) -> Self {
+    fn create(settings: &[&str], net: Option<Net>) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        let mut all = Self {
+        let mut cluster = Self {
             home: tempfile::tempdir().expect("a directory"),
             nodes: BTreeMap::new(),
             flags: BTreeMap::new(),
@@ -113,29 +114,29 @@ impl Cluster {
                 .build()
                 .expect("a client"),
         };
-        all.start(1, &[]);
-        all
+        cluster.start(1, &[]);
+        cluster
     }
 
-    fn three(mut self) -> Self {
+    fn grow_to_three(mut self) -> Self {
         self.join_two();
         self
     }
 
     /// Adds two more voters.
     pub(crate) fn join_two(&mut self) {
-        let token = self.token(1, &json!({"uses": 2}));
+        let token = self.join_token(1, &json!({"uses": 2}));
         let join = format!("cluster.join={token}");
         self.start(2, &["--set", &join]);
         self.start(3, &["--set", &join]);
         // the first node must not be killed before the change is complete, because its vote is needed until then
-        eventually("the voters have changed", SOON, || {
+        eventually("the voters have changed", TIMEOUT, || {
             self.node(1)
                 .log()
                 .contains("Vote({NodeId(1), NodeId(2), NodeId(3)})")
                 .then_some(())
         });
-        self.three_voters(1);
+        self.wait_for_three_voters(1);
     }
 
     pub(crate) fn home_of(&self, slot: u64) -> PathBuf {
@@ -172,7 +173,7 @@ impl Cluster {
     }
 
     /// Adds a node that the test has started itself.
-    pub(crate) fn take(&mut self, slot: u64, node: Node) {
+    pub(crate) fn insert_node(&mut self, slot: u64, node: Node) {
         self.nodes.insert(slot, node);
     }
 
@@ -244,8 +245,8 @@ impl Cluster {
         self.start_again(addresses.slot);
     }
 
-    /// Starts a node that is expected to fail. Returns its exit status and its output.
-    pub(crate) fn refused(&mut self, slot: u64, flags: &[&str]) -> (ExitStatus, String) {
+    /// Starts a node that is expected to fail. Returns its exit status and its error output.
+    pub(crate) fn start_failing(&mut self, slot: u64, flags: &[&str]) -> (ExitStatus, String) {
         let home = self.home_of(slot);
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let output = support::ampora(&home)
@@ -278,7 +279,7 @@ impl Cluster {
     }
 
     /// Waits until a node has ended by itself. Returns its exit status and its log.
-    pub(crate) fn ended(&mut self, slot: u64) -> (ExitStatus, String) {
+    pub(crate) fn wait_for_exit(&mut self, slot: u64) -> (ExitStatus, String) {
         let mut node = self.nodes.remove(&slot).expect("the node is running");
         let status = node.ended();
         (status, node.log())
@@ -392,7 +393,7 @@ impl Cluster {
         what: &str,
         check: impl FnMut(&Value) -> Option<()>,
     ) {
-        self.until_within(SOON, slot, path, what, check);
+        self.until_within(TIMEOUT, slot, path, what, check);
     }
 
     pub(crate) fn until_within(
@@ -413,7 +414,7 @@ impl Cluster {
     }
 
     /// Waits until there are three live voters.
-    pub(crate) fn three_voters(&self, slot: u64) {
+    pub(crate) fn wait_for_three_voters(&self, slot: u64) {
         self.until(slot, "/cluster", "three live voters", |view| {
             let roles = roles(view);
             let votes = roles
@@ -434,13 +435,13 @@ impl Cluster {
     }
 
     /// Returns a running node other than `excluded`.
-    pub(crate) fn other(&self, excluded: u64) -> u64 {
+    pub(crate) fn other_node(&self, excluded: u64) -> u64 {
         let mut slots = self.nodes.keys().copied();
         slots.find(|slot| *slot != excluded).expect("another node")
     }
 
     /// Creates a join token.
-    pub(crate) fn token(&self, slot: u64, body: &Value) -> String {
+    pub(crate) fn join_token(&self, slot: u64, body: &Value) -> String {
         let (status, created) = self.post(slot, "/cluster/join-tokens", body);
         assert_eq!(status, 201, "{created}");
         created["token"].as_str().expect("a text").to_owned()
@@ -471,7 +472,7 @@ impl Cluster {
     }
 
     /// Runs a command that must fail. Returns its error output.
-    pub(crate) fn fails(&self, slot: u64, args: &[&str]) -> String {
+    pub(crate) fn run_failing(&self, slot: u64, args: &[&str]) -> String {
         let (succeeded, printed, stderr) = self.command(slot, args);
         assert!(!succeeded, "{args:?}: {printed}");
         stderr

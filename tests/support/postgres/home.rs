@@ -21,14 +21,14 @@ use super::Version;
 /// Servers are first asked to stop, so that they release their shared memory.
 const CLEANUP_SCRIPT: &str = r#"
 read -r _
-there() { ls -l /proc/[0-9]*/cwd 2>/dev/null | sed -n "s|.*/proc/\([0-9]*\)/cwd -> $1/.*|\1|p"; }
-signal() { there "$2" | xargs -r kill -s "$1" 2>/dev/null; }
+pids_in_dir() { ls -l /proc/[0-9]*/cwd 2>/dev/null | sed -n "s|.*/proc/\([0-9]*\)/cwd -> $1/.*|\1|p"; }
+signal() { pids_in_dir "$2" | xargs -r kill -s "$1" 2>/dev/null; }
 signal CONT "$1"
 for file in "$1"/*/data/postmaster.pid; do
     [ -e "$file" ] && kill -s QUIT "$(head -n 1 "$file")" 2>/dev/null
 done
 for _ in 1 2 3 4 5 6 7 8 9 10; do
-    [ -z "$(there "$1")" ] && break
+    [ -z "$(pids_in_dir "$1")" ] && break
     sleep 0.1
 done
 signal KILL "$1"
@@ -36,7 +36,7 @@ rm -rf "$1" || { sleep 0.5; rm -rf "$1"; }
 "#;
 
 /// Creates a directory that belongs to the account of the servers.
-pub(super) fn make(what: &str) -> PathBuf {
+pub(super) fn create(what: &str) -> PathBuf {
     static ROOT: OnceLock<PathBuf> = OnceLock::new();
     let root = ROOT.get_or_init(|| {
         let root = tempfile::Builder::new().prefix("ampora-pg-").tempdir();
@@ -49,15 +49,15 @@ pub(super) fn make(what: &str) -> PathBuf {
     let dir = tempfile::Builder::new().prefix(what).tempdir_in(root);
     let dir = dir.expect("a directory").keep();
     fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).expect("a mode");
-    Account::get().own(&dir);
+    Account::get().set_owner(&dir);
     dir
 }
 
 /// Starts the cleanup process of a directory. Its standard input stays open as long as this process lives. It has a
 /// process group of its own, so that signals to the tests do not reach it.
 fn spawn_cleanup(root: &Path) {
-    let mut keeper = Command::new("/bin/sh");
-    keeper
+    let mut cleanup = Command::new("/bin/sh");
+    cleanup
         .args(["-c", CLEANUP_SCRIPT, "keeper"])
         .arg(root)
         .current_dir("/")
@@ -66,15 +66,15 @@ fn spawn_cleanup(root: &Path) {
         .stderr(Stdio::null())
         .process_group(0);
     // keeps the standard input open
-    static KEPT: OnceLock<Child> = OnceLock::new();
-    drop(KEPT.set(keeper.spawn().expect("a shell")));
+    static CLEANUP: OnceLock<Child> = OnceLock::new();
+    drop(CLEANUP.set(cleanup.spawn().expect("a shell")));
 }
 
 /// The account under which servers run. Postgres refuses to run as root.
 #[derive(Debug)]
 pub(super) enum Account {
     /// The account that runs the tests.
-    Own,
+    Current,
     /// The user of the distribution's package.
     Postgres {
         /// The user ID.
@@ -91,7 +91,7 @@ impl Account {
             // installing the package creates the user
             Programs::get();
             if !rustix::process::getuid().is_root() {
-                return Self::Own;
+                return Self::Current;
             }
             let users = fs::read_to_string("/etc/passwd").expect("the users");
             let line = users.lines().find(|line| line.starts_with("postgres:"));
@@ -106,7 +106,7 @@ impl Account {
 
     /// Makes the account the owner of a path. A file becomes readable only by the account, a directory keeps its
     /// mode.
-    pub(super) fn own(&self, path: &Path) {
+    pub(super) fn set_owner(&self, path: &Path) {
         if path.is_file() {
             fs::set_permissions(path, PermissionsExt::from_mode(0o600)).expect("a mode");
         }
@@ -119,7 +119,7 @@ impl Account {
     /// configure it.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = match self {
-            Self::Own => Command::new(program),
+            Self::Current => Command::new(program),
             Self::Postgres { uid, gid } => {
                 let mut command = Command::new("setpriv");
                 command
@@ -147,7 +147,7 @@ pub(super) struct Programs {
     oldest: PathBuf,
     distribution: PathBuf,
     newest: PathBuf,
-    /// pgbouncer.
+    /// The path of `pgbouncer`.
     pub(super) pgbouncer: PathBuf,
 }
 
@@ -166,16 +166,16 @@ impl Programs {
             drop(write!(std::io::stderr(), "{printed}"));
             assert!(output.status.success(), "{printed}");
             let lines = String::from_utf8(output.stdout).expect("a text");
-            let place = |name: &str| {
-                let mut places = lines.lines().filter_map(|line| line.split_once(' '));
-                let place = places.find(|(of, _)| *of == name);
-                PathBuf::from(place.expect("a place").1)
+            let path_of = |name: &str| {
+                let mut entries = lines.lines().filter_map(|line| line.split_once(' '));
+                let entry = entries.find(|(key, _)| *key == name);
+                PathBuf::from(entry.expect("the script prints this path").1)
             };
             Self {
-                oldest: place("oldest"),
-                distribution: place("distribution"),
-                newest: place("newest"),
-                pgbouncer: place("pgbouncer"),
+                oldest: path_of("oldest"),
+                distribution: path_of("distribution"),
+                newest: path_of("newest"),
+                pgbouncer: path_of("pgbouncer"),
             }
         })
     }

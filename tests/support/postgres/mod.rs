@@ -74,8 +74,8 @@ impl Server {
     /// Returns the shared server of a version. Tests must not stop it.
     pub(crate) fn shared(version: Version) -> &'static Self {
         static SHARED: [OnceLock<Server>; 3] = [const { OnceLock::new() }; 3];
-        let place = &SHARED[version as usize];
-        place.get_or_init(|| Self::start(version, Listen::Socket, &[]))
+        let cell = &SHARED[version as usize];
+        cell.get_or_init(|| Self::start(version, Listen::Socket, &[]))
     }
 
     /// Starts a server for one test. Settings are lines such as `max_connections=10`.
@@ -85,14 +85,14 @@ impl Server {
 
     fn start_on(version: Version, listen: Listen, settings: &[&str], space: Option<u64>) -> Self {
         let programs = Programs::get().of(version).to_owned();
-        let home = home::make("server");
+        let home = home::create("server");
         let mut copy = Command::new("cp");
         copy.arg("-a").arg(blank(version)).arg(home.join("data"));
         run_checked(&mut copy);
         if space.is_some() {
-            let place = home.join("space");
-            fs::create_dir(&place).expect("a directory");
-            Account::get().own(&place);
+            let mount_point = home.join("space");
+            fs::create_dir(&mount_point).expect("a directory");
+            Account::get().set_owner(&mount_point);
         }
         let settings = settings.iter().map(|&line| line.to_owned()).collect();
         Self::run(programs, home, listen, settings, space)
@@ -203,14 +203,14 @@ impl Server {
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
         fs::write(&path, text).expect("a file");
-        Account::get().own(&path);
+        Account::get().set_owner(&path);
     }
 
     /// Appends lines to `postgresql.conf` and reloads it. Settings that require a restart do not change.
     pub(crate) fn configure(&self, lines: &str) {
         let path = self.home.join("data/postgresql.conf");
-        let all = fs::read_to_string(&path).expect("its configuration") + lines + "\n";
-        fs::write(&path, all).expect("a file");
+        let config = fs::read_to_string(&path).expect("its configuration") + lines + "\n";
+        fs::write(&path, config).expect("a file");
         self.process.signal(home::Signal::HUP);
     }
 
@@ -267,10 +267,10 @@ pub(crate) struct Database {
 fn blank(version: Version) -> &'static Path {
     static BLANK: [OnceLock<PathBuf>; 3] = [const { OnceLock::new() }; 3];
     BLANK[version as usize].get_or_init(|| {
-        let home = home::make("blank");
+        let home = home::create("blank");
         let password = home.join("password");
         fs::write(&password, PASSWORD).expect("a file");
-        Account::get().own(&password);
+        Account::get().set_owner(&password);
         let programs = Programs::get().of(version);
         let mut initdb = Account::get().command(&programs.join("initdb"));
         initdb

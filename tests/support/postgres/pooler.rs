@@ -1,6 +1,6 @@
 //! Runs pgbouncer in front of a server.
 //!
-//! The version of the distribution does not support prepared statements in transaction mode.
+//! The distribution's pgbouncer does not support prepared statements in transaction mode.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ impl Server {
     /// Starts a pooler in front of this server. `mode` is `transaction` or `session`, and `size` is the maximum
     /// number of connections for each database.
     pub(crate) fn pooler(&self, mode: &str, size: usize) -> Pooler {
-        let home = home::make("pooler");
+        let home = home::create("pooler");
         let text = format!(
             "[databases]\n* = host={} port={} user=postgres\n[pgbouncer]\npool_mode = {mode}\n\
              default_pool_size = {size}\nauth_type = any\nlisten_addr =\nlisten_port = 6432\n\
@@ -30,7 +30,7 @@ impl Server {
         );
         let file = home.join("pgbouncer.ini");
         fs::write(&file, text).expect("a file");
-        Account::get().own(&file);
+        Account::get().set_owner(&file);
         let pooler = Pooler {
             process: Process::new(&home, &home.join("pooler.log")),
             home,

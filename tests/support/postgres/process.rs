@@ -82,7 +82,7 @@ impl Process {
     /// Sends a signal to all processes.
     pub(super) fn signal_all(&self, signal: Signal) {
         self.signal(signal);
-        for pid in self.others() {
+        for pid in self.pids() {
             let _ = kill_process(pid, signal);
         }
     }
@@ -104,7 +104,7 @@ impl Process {
             child.wait().expect("a child");
         }
         for _ in 0..CHECKS_MAX {
-            if self.others().is_empty() {
+            if self.pids().is_empty() {
                 return;
             }
             thread::park_timeout(CHECK_INTERVAL);
@@ -113,9 +113,9 @@ impl Process {
     }
 
     /// Returns all processes with this working directory.
-    fn others(&self) -> Vec<Pid> {
-        let all = fs::read_dir("/proc").expect("the processes").flatten();
-        let running = all.filter(|entry| {
+    fn pids(&self) -> Vec<Pid> {
+        let entries = fs::read_dir("/proc").expect("the processes").flatten();
+        let running = entries.filter(|entry| {
             fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir)
         });
         let numbers = running.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

@@ -6,7 +6,7 @@ use super::{Listen, Server, run_checked};
 impl Server {
     /// Starts a hot standby of this server on a socket or port of its own. The primary does not retain data for it.
     pub(crate) fn replica(&self, listen: Listen) -> Server {
-        let home = home::make("replica");
+        let home = home::create("replica");
         let mut copy = Account::get().command(&self.programs.join("pg_basebackup"));
         copy.args([
             "--wal-method=stream",

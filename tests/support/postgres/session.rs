@@ -19,7 +19,7 @@ impl Server {
             .spawn()
             .expect("a program that starts");
         let input = psql.stdin.as_mut().expect("piped");
-        writeln!(input, "BEGIN; {sql};\n\\echo done").expect("it reads");
+        writeln!(input, "BEGIN; {sql};\n\\echo done").expect("psql reads its input");
         let mut printed = String::new();
         let mut output = BufReader::new(psql.stdout.take().expect("piped"));
         while printed != "done\n" {

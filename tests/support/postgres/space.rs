@@ -20,7 +20,7 @@ const MOUNT: &str = "mount -t tmpfs -o \"$1\" tmpfs \"$2\" && shift 2 && exec \"
 pub(super) fn wrap(home: &Path, bytes: u64, server: &Command) -> Command {
     let mut options = format!("size={bytes},mode=0700");
     match Account::get() {
-        Account::Own => {}
+        Account::Current => {}
         Account::Postgres { uid, gid } => options += &format!(",uid={uid},gid={gid}"),
     }
     let mut command = Command::new("unshare");
@@ -47,8 +47,8 @@ impl Server {
 
     /// Creates a database on the small file system.
     pub(crate) fn database_in_space(&self) -> Database {
-        let place = self.socket_dir().join(NAME);
-        let sql = format!("CREATE TABLESPACE {NAME} LOCATION '{}'", place.display());
+        let location = self.socket_dir().join(NAME);
+        let sql = format!("CREATE TABLESPACE {NAME} LOCATION '{}'", location.display());
         self.sql("postgres", &sql);
         let database = self.database();
         let sql = format!("ALTER DATABASE {} SET TABLESPACE {NAME}", database.name);
@@ -59,15 +59,15 @@ impl Server {
     /// Returns the path of the small file system from the point of view of this process.
     fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.process.id()));
-        let home = self.home.strip_prefix("/").expect("absolute");
+        let home = self.home.strip_prefix("/").expect("an absolute path");
         root.join(home).join(NAME)
     }
 
     /// Fills the small file system completely.
     pub(crate) fn fill(&self) {
         let mut file = File::create(self.path_from_outside().join("filler")).expect("a file");
-        let piece = vec![b'x'; 4096];
-        while file.write_all(&piece).is_ok() {}
+        let block = vec![b'x'; 4096];
+        while file.write_all(&block).is_ok() {}
     }
 
     /// Frees the space again.

@@ -16,10 +16,10 @@ use super::{Clients, Operator, assign};
 use crate::invariants::StageBounds;
 use crate::rng::Rng;
 
-/// The agents of the stage before the pause: too few for the gate.
-const EARLY: usize = 2;
+/// Number of agents in the first stage before the pause. They are too few to trigger the gate.
+const EARLY_CANARIES: usize = 2;
 
-/// The agents of the stage after the pause.
+/// Number of agents in the first stage after the pause.
 const CANARIES: usize = 8;
 
 const PAUSE: Duration = Duration::from_secs(2);
@@ -46,21 +46,23 @@ pub(crate) async fn roll_out(
         .create_version(0, true)
         .await
         .context("no bad version")?;
-    operator.insist(assign(good, Pace::AllAtOnce)).await;
+    operator
+        .propose_retrying(assign(good, Pace::AllAtOnce))
+        .await;
     let mut bounds = StageBounds {
         hash: hash.0,
         settled: settled.0,
-        covered: EARLY,
+        covered: EARLY_CANARIES,
         paused_from: None,
     };
-    oracle.bound_stage(bounds);
-    operator.label(0..EARLY).await;
+    oracle.set_stage_bounds(bounds);
+    operator.label(0..EARLY_CANARIES).await;
     let request = StartRollout {
         replaces: oracle.fleet().open_rollout("all").map(|open| open.id),
         ..request(bad, hash)?
     };
     let outcome = operator
-        .insist(Proposal::StartRollout(Box::new(request)))
+        .propose_retrying(Proposal::StartRollout(Box::new(request)))
         .await;
     let Outcome::Rollout(record) = outcome else {
         bail!("the staged rollout did not start: {outcome:?}");
@@ -78,14 +80,18 @@ pub(crate) async fn roll_out(
         rollout: record.id,
         to,
     };
-    operator.insist(steer(RolloutCommand::Pause)).await;
-    (bounds.covered, bounds.paused_from) = (CANARIES, Some(EARLY));
-    oracle.bound_stage(bounds);
-    operator.label(EARLY..CANARIES).await;
+    operator
+        .propose_retrying(steer(RolloutCommand::Pause))
+        .await;
+    (bounds.covered, bounds.paused_from) = (CANARIES, Some(EARLY_CANARIES));
+    oracle.set_stage_bounds(bounds);
+    operator.label(EARLY_CANARIES..CANARIES).await;
     tokio::time::sleep(PAUSE).await;
     bounds.paused_from = None;
-    oracle.bound_stage(bounds);
-    operator.insist(steer(RolloutCommand::Resume)).await;
+    oracle.set_stage_bounds(bounds);
+    operator
+        .propose_retrying(steer(RolloutCommand::Resume))
+        .await;
     Ok(())
 }
 
@@ -125,10 +131,10 @@ fn request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout> {
 
 impl Operator {
     /// Repeats a request with one idempotency key until there is a response.
-    async fn insist(&mut self, proposal: Proposal) -> Outcome {
+    async fn propose_retrying(&mut self, proposal: Proposal) -> Outcome {
         let origin = self.origin();
         loop {
-            if let Ok(committed) = self.once(&origin, &proposal).await {
+            if let Ok(committed) = self.propose_once(&origin, &proposal).await {
                 self.note(format_args!("{} is done", origin.request_id));
                 return committed.outcome;
             }
@@ -141,7 +147,7 @@ impl Operator {
         for number in numbers {
             let agent = self.clients.agents.lock()[number].uid;
             let labels = vec![("canary".into(), "yes".into())];
-            self.insist(Proposal::SetLabels(SetLabels { agent, labels }))
+            self.propose_retrying(Proposal::SetLabels(SetLabels { agent, labels }))
                 .await;
         }
     }

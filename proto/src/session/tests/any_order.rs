@@ -8,8 +8,8 @@ use super::*;
 #[derive(Clone, Debug)]
 enum Step {
     Sends {
-        ahead: u64,
-        shape: u8,
+        gap: u64,
+        part_bits: u8,
         hash: u8,
         status: i32,
     },
@@ -27,16 +27,16 @@ enum Step {
     Message,
     Discards(u8),
     Delivers(bool),
-    Budget(bool),
-    Passes(u64),
+    AllowsFullState(bool),
+    TimePasses(u64),
 }
 
 fn step() -> impl Strategy<Value = Step> {
     let sends =
-        (0_u64..4, any::<u8>(), 0_u8..4, -1_i32..5).prop_map(|(ahead, shape, hash, status)| {
+        (0_u64..4, any::<u8>(), 0_u8..4, -1_i32..5).prop_map(|(gap, part_bits, hash, status)| {
             Step::Sends {
-                ahead,
-                shape,
+                gap,
+                part_bits,
                 hash,
                 status,
             }
@@ -54,8 +54,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Message),
         1 => (1_u8..4).prop_map(Step::Discards),
         1 => any::<bool>().prop_map(Step::Delivers),
-        1 => any::<bool>().prop_map(Step::Budget),
-        6 => (0_u64..200_000).prop_map(Step::Passes),
+        1 => any::<bool>().prop_map(Step::AllowsFullState),
+        6 => (0_u64..200_000).prop_map(Step::TimePasses),
     ]
 }
 
@@ -67,7 +67,7 @@ struct Observations {
     /// IDs of instructions whose result was reported.
     ended: Vec<InstructionId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
-    asked: Option<(u64, u64)>,
+    full_state_request: Option<(u64, u64)>,
     offers: usize,
     /// The number of messages that were identical to the previous one.
     repeats: usize,
@@ -106,11 +106,11 @@ impl Run {
     fn apply(&mut self, step: Step) {
         match step {
             Step::Sends {
-                ahead,
-                shape,
+                gap,
+                part_bits,
                 hash,
                 status,
-            } => self.send(message(self.sequence + ahead, shape, hash, status)),
+            } => self.send(message(self.sequence + gap, part_bits, hash, status)),
             Step::Repeats => {
                 if let Some(sent) = self.last.clone() {
                     let before = self.dialogue.session.last_sequence();
@@ -165,8 +165,8 @@ impl Run {
             }
             Step::Discards(hash) => self.dialogue.session.offer_discarded([hash; 32]),
             Step::Delivers(delivers) => self.dialogue.delivers = delivers,
-            Step::Budget(allowed) => self.dialogue.full_state_allowed = allowed,
-            Step::Passes(ms) => {
+            Step::AllowsFullState(allowed) => self.dialogue.full_state_allowed = allowed,
+            Step::TimePasses(ms) => {
                 let events = self.dialogue.advance(ms);
                 self.record_results(&events);
             }
@@ -193,11 +193,11 @@ impl Run {
         let outgoing = self.handle(&sent);
         let in_order = before.and_then(|last| last.checked_add(1)) == Some(sent.0.sequence_num);
         if described && (in_order || sent.0.sequence_num == 0) {
-            self.seen.asked = None;
+            self.seen.full_state_request = None;
         }
         if outgoing.message.flags & 0x1 != 0 {
             let now_ms = self.dialogue.now_ms;
-            let wait_ms = match self.seen.asked {
+            let wait_ms = match self.seen.full_state_request {
                 None => FULL_STATE_FIRST_MS,
                 Some((at_ms, wait_ms)) => {
                     assert!(
@@ -207,7 +207,7 @@ impl Run {
                     (wait_ms * 2).min(FULL_STATE_MAX_MS)
                 }
             };
-            self.seen.asked = Some((now_ms, wait_ms));
+            self.seen.full_state_request = Some((now_ms, wait_ms));
         }
     }
 
@@ -227,7 +227,7 @@ impl Run {
         self.dialogue.report = handled.report;
         let complete = report::is_complete(&sent.0, self.dialogue.session.capabilities());
         if complete {
-            self.seen.asked = None;
+            self.seen.full_state_request = None;
         }
         self.record_results(&handled.events);
         self.check_outgoing(&handled.reply);
@@ -243,14 +243,14 @@ impl Run {
             assert_eq!(self.dialogue.transport, Transport::WebSocket);
             self.check_outgoing(&outgoing);
         }
-        panic!("pushes without end");
+        panic!("the session never stops pushing");
     }
 
     fn check_outgoing(&mut self, outgoing: &Outgoing) {
         let session = &mut self.dialogue.session;
         if outgoing.message.command.is_some() {
             let [id] = outgoing.marks.as_slice() else {
-                panic!("a command must have one token");
+                panic!("a command must have exactly one mark");
             };
             assert!(!self.seen.sent_ids.contains(id), "a command was sent twice");
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
@@ -308,16 +308,16 @@ impl Run {
 }
 
 /// A message with any mix of parts. Bit 0x40 omits a capability; 0x80 disconnects.
-fn message(sequence_num: u64, shape: u8, hash: u8, status: i32) -> AgentMessage {
-    let mut sent = if shape & 1 == 0 {
+fn message(sequence_num: u64, part_bits: u8, hash: u8, status: i32) -> AgentMessage {
+    let mut sent = if part_bits & 1 == 0 {
         heartbeat(sequence_num)
     } else {
         described(sequence_num)
     };
-    if shape & 2 != 0 {
-        sent = sent.health(shape & 4 != 0);
+    if part_bits & 2 != 0 {
+        sent = sent.health(part_bits & 4 != 0);
     }
-    if shape & 8 != 0 {
+    if part_bits & 8 != 0 {
         sent = sent.status(
             &vec![hash; usize::from(hash) * 16],
             wire::RemoteConfigStatuses::Unset,
@@ -327,21 +327,21 @@ fn message(sequence_num: u64, shape: u8, hash: u8, status: i32) -> AgentMessage 
             .iter_mut()
             .for_each(|report| report.status = status);
     }
-    if shape & 0x30 == 0x30 {
+    if part_bits & 0x30 == 0x30 {
         sent = sent
             .components(&[hash])
             .bits(BITS | agent::REPORTS_AVAILABLE_COMPONENTS);
     }
-    if shape & 0x30 == 0x10 || shape & 0x30 == 0x20 {
-        let known = shape & 0x10 != 0;
+    if part_bits & 0x30 == 0x10 || part_bits & 0x30 == 0x20 {
+        let known = part_bits & 0x10 != 0;
         sent.0.custom_capabilities = Some(wire::CustomCapabilities {
             capabilities: known.then(|| "a".to_owned()).into_iter().collect(),
         });
     }
-    if shape & 0xC0 == 0x40 {
+    if part_bits & 0xC0 == 0x40 {
         sent = sent.bits(BITS & !(0x2 << (hash % 4 * 3)));
     }
-    if shape & 0xF0 == 0x80 {
+    if part_bits & 0xF0 == 0x80 {
         sent = sent.goodbye();
     }
     sent

@@ -305,7 +305,7 @@ fn each_new_process_without_a_configuration_is_offered_it_at_once() {
     }
 }
 
-/// The same if the process starts with an older configuration, unless it ends immediately.
+/// A process that starts with an older configuration also gets an offer at once, unless it keeps crashing.
 #[test]
 fn a_process_with_an_older_configuration_is_updated_unless_it_crashes() {
     let mut dialogue = Dialogue::with_desired(A);
@@ -319,7 +319,7 @@ fn a_process_with_an_older_configuration_is_updated_unless_it_crashes() {
     dialogue.reply_to(heartbeat(1).status(&A, APPLIED));
     assert_eq!(dialogue.reply_to(old()), offer(A));
     dialogue.reply_to(heartbeat(1).status(&A, APPLIED));
-    assert_eq!(dialogue.reply_to(old()), ACK, "it crashes");
+    assert_eq!(dialogue.reply_to(old()), ACK, "the agent crashes");
 }
 
 /// A proxy may lose a reply. Had the offer arrived, a polling agent would report its status with the next request.

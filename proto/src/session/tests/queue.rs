@@ -139,7 +139,7 @@ fn a_restart_waits_for_ownership_and_connection() {
     assert_eq!(dialogue.next_push(), Some(RESTART));
 }
 
-fn restarted() -> Dialogue {
+fn with_restart_sent() -> Dialogue {
     let mut dialogue = Dialogue::with_known_agent();
     dialogue.session.restart(ONE).unwrap();
     assert_eq!(dialogue.next_push(), Some(RESTART));
@@ -149,7 +149,7 @@ fn restarted() -> Dialogue {
 /// C-243.
 #[test]
 fn a_temporary_loss_of_health_confirms_a_restart() {
-    let mut dialogue = restarted();
+    let mut dialogue = with_restart_sent();
     dialogue.reply_to(heartbeat(1).health(true));
     assert_eq!(
         dialogue.events,
@@ -166,19 +166,19 @@ fn a_temporary_loss_of_health_confirms_a_restart() {
 /// C-243.
 #[test]
 fn a_new_connection_or_sequence_confirms_a_restart() {
-    let mut dialogue = restarted();
+    let mut dialogue = with_restart_sent();
     dialogue.reconnect();
     dialogue.reply_to(heartbeat(1));
     assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
 
-    let mut dialogue = restarted();
+    let mut dialogue = with_restart_sent();
     dialogue.reply_to(full_report(0).health(false));
     assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
 }
 
 #[test]
 fn a_restart_without_effect_times_out_after_two_minutes() {
-    let mut dialogue = restarted();
+    let mut dialogue = with_restart_sent();
     assert_eq!(
         dialogue.session.poll_timeout(),
         Some(dialogue.now_ms + RESTART_CONFIRM_MS)
@@ -188,7 +188,7 @@ fn a_restart_without_effect_times_out_after_two_minutes() {
     assert_eq!(dialogue.session.poll_timeout(), None);
     dialogue.reconnect();
     dialogue.reply_to(heartbeat(1));
-    assert_eq!(dialogue.events, [], "once");
+    assert_eq!(dialogue.events, [], "the result is reported once");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
     }
 }
 
-fn pushed_with(bits: u64) -> Dialogue {
+fn with_push_sent(bits: u64) -> Dialogue {
     let mut dialogue = Dialogue::with_unknown_agent();
     dialogue.session.set_desired(Some(A));
     dialogue.reply_to(full_report(0).bits(bits).status(&A, APPLIED));
@@ -268,7 +268,7 @@ fn pushed_with(bits: u64) -> Dialogue {
 
 #[test]
 fn a_push_succeeds_if_the_configuration_is_in_use_a_minute_later() {
-    let mut dialogue = pushed_with(BITS);
+    let mut dialogue = with_push_sent(BITS);
     assert_eq!(dialogue.advance(PUSH_CONFIRM_MS - 1), []);
     assert_eq!(dialogue.advance(1), [SessionEvent::PushSucceeded(ONE)]);
     assert!(dialogue.session.is_idle());
@@ -313,7 +313,7 @@ fn a_push_to_an_agent_that_stays_unhealthy_fails() {
 
 #[test]
 fn a_push_fails_immediately_with_the_error_of_the_agent() {
-    let mut dialogue = pushed_with(BITS);
+    let mut dialogue = with_push_sent(BITS);
     dialogue.reply_to(heartbeat(1).status(&B, FAILED));
     assert_eq!(dialogue.events, [], "another hash");
     dialogue.reply_to(heartbeat(2).status(&A, FAILED));
@@ -325,14 +325,14 @@ fn a_push_fails_immediately_with_the_error_of_the_agent() {
 
 #[test]
 fn a_push_without_a_status_is_unconfirmed_if_the_agent_reports_statuses() {
-    let mut dialogue = pushed_with(BITS);
+    let mut dialogue = with_push_sent(BITS);
     dialogue.reply_to(heartbeat(1).status(&B, APPLIED));
     assert_eq!(
         dialogue.advance(PUSH_CONFIRM_MS),
         [SessionEvent::PushUnconfirmed(ONE)]
     );
 
-    let mut dialogue = pushed_with(BITS & !agent::REPORTS_REMOTE_CONFIG);
+    let mut dialogue = with_push_sent(BITS & !agent::REPORTS_REMOTE_CONFIG);
     assert_eq!(
         dialogue.advance(PUSH_CONFIRM_MS),
         [SessionEvent::PushSucceeded(ONE)]

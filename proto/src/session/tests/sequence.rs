@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn known(last_sequence: Option<u64>) -> StoredState {
+fn known_agent(last_sequence: Option<u64>) -> StoredState {
     StoredState {
         known: true,
         last_sequence,
@@ -39,7 +39,7 @@ fn a_gap_causes_a_request() {
 /// C-094: 2^64−1 → 0.
 #[test]
 fn the_numbers_do_not_wrap_around() {
-    let mut dialogue = Dialogue::with(&known(Some(u64::MAX - 1)));
+    let mut dialogue = Dialogue::with(&known_agent(Some(u64::MAX - 1)));
     assert_eq!(dialogue.reply_to(heartbeat(u64::MAX)), ACK);
     assert_eq!(dialogue.reply_to(heartbeat(0)), FULL_STATE);
     assert_eq!(
@@ -162,12 +162,15 @@ fn an_unknown_agent_is_asked_unless_it_sends_its_full_state() {
 /// requested.
 #[test]
 fn a_known_agent_continues_its_sequence() {
-    assert_eq!(Dialogue::with(&known(Some(7))).reply_to(heartbeat(8)), ACK);
     assert_eq!(
-        Dialogue::with(&known(Some(7))).reply_to(heartbeat(9)),
+        Dialogue::with(&known_agent(Some(7))).reply_to(heartbeat(8)),
+        ACK
+    );
+    assert_eq!(
+        Dialogue::with(&known_agent(Some(7))).reply_to(heartbeat(9)),
         FULL_STATE
     );
-    let mut adopted = Dialogue::with(&known(None));
+    let mut adopted = Dialogue::with(&known_agent(None));
     assert_eq!(adopted.reply_to(heartbeat(9)), FULL_STATE);
     assert_eq!(
         adopted.events,
@@ -175,15 +178,21 @@ fn a_known_agent_continues_its_sequence() {
         "without a previous number there is no gap"
     );
     assert_eq!(adopted.reply_to(heartbeat(10)), ACK);
-    assert_eq!(Dialogue::with(&known(None)).reply_to(full_report(9)), ACK);
-    assert_eq!(Dialogue::with(&known(None)).reply_to(described(0)), ACK);
+    assert_eq!(
+        Dialogue::with(&known_agent(None)).reply_to(full_report(9)),
+        ACK
+    );
+    assert_eq!(
+        Dialogue::with(&known_agent(None)).reply_to(described(0)),
+        ACK
+    );
 }
 
 #[test]
 fn a_missing_description_is_requested() {
     let mut dialogue = Dialogue::with(&StoredState {
         has_description: false,
-        ..known(Some(7))
+        ..known_agent(Some(7))
     });
     assert_eq!(dialogue.reply_to(heartbeat(8)), FULL_STATE);
     assert_eq!(dialogue.reply_to(described(9)), ACK);

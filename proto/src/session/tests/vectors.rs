@@ -89,7 +89,7 @@ fn present_fields(message: &wire::AgentToServer) -> String {
 #[test]
 fn every_vector_matches_the_table() {
     for row in table() {
-        let [_, name, bytes, sequence, capabilities, carries, _] = row.as_slice() else {
+        let [_, name, bytes, sequence, capabilities, fields, _] = row.as_slice() else {
             panic!("the row does not match the header: {row:?}");
         };
         let message = incoming(name).message;
@@ -101,17 +101,22 @@ fn every_vector_matches_the_table() {
         ];
         assert_eq!(
             found,
-            [bytes, sequence, capabilities, carries].map(String::clone),
+            [bytes, sequence, capabilities, fields].map(String::clone),
             "{name}"
         );
     }
 }
 
-/// Go encodes an empty key or value of a map entry in two bytes; prost omits it.
-fn omitted<V: Default + PartialEq>(map: &BTreeMap<String, V>, below: fn(&V) -> usize) -> usize {
+/// Counts the bytes that prost omits from a map. Go encodes each empty key or value in two bytes.
+fn omitted<V: Default + PartialEq>(
+    map: &BTreeMap<String, V>,
+    count_nested: fn(&V) -> usize,
+) -> usize {
     let empty = |flag: bool| if flag { 2 } else { 0 };
     map.iter()
-        .map(|(key, value)| empty(key.is_empty()) + empty(*value == V::default()) + below(value))
+        .map(|(key, value)| {
+            empty(key.is_empty()) + empty(*value == V::default()) + count_nested(value)
+        })
         .sum()
 }
 

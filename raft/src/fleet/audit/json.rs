@@ -78,16 +78,16 @@ impl Display for Json {
             Self::Text(text) => quoted(f, text),
             Self::List(items) => {
                 f.write_char('[')?;
-                for (at, item) in items.iter().enumerate() {
-                    f.write_str(if at == 0 { "" } else { "," })?;
+                for (index, item) in items.iter().enumerate() {
+                    f.write_str(if index == 0 { "" } else { "," })?;
                     item.fmt(f)?;
                 }
                 f.write_char(']')
             }
             Self::Object(fields) => {
                 f.write_char('{')?;
-                for (at, (key, value)) in fields.iter().enumerate() {
-                    f.write_str(if at == 0 { "" } else { "," })?;
+                for (index, (key, value)) in fields.iter().enumerate() {
+                    f.write_str(if index == 0 { "" } else { "," })?;
                     quoted(f, key)?;
                     f.write_char(':')?;
                     value.fmt(f)?;

@@ -40,7 +40,7 @@ impl Fleet {
 
     /// Appends the record of the reported change, if there is one. If there are too many records, the oldest is
     /// removed.
-    pub(super) fn record(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn append_audit_record(&mut self, cx: &mut Context<'_>) {
         if let Some((from, change)) = cx.take_change() {
             let actor = cx.recorded_actor();
             self.append_record(cx, actor, Arc::clone(from), change);

@@ -118,7 +118,7 @@ impl From<&Action> for Json {
     }
 }
 
-/// Without the hash, so that it cannot be used to guess the secret.
+/// Omits the hash, which could be used to guess the secret.
 impl From<&Token> for Json {
     fn from(token: &Token) -> Self {
         Self::object([
@@ -129,7 +129,7 @@ impl From<&Token> for Json {
     }
 }
 
-/// Without the hash, as above.
+/// Omits the hash, which could be used to guess the secret.
 impl From<&EnrollmentToken> for Json {
     fn from(token: &EnrollmentToken) -> Self {
         let labels = token.labels.iter();
@@ -145,7 +145,7 @@ impl From<&EnrollmentToken> for Json {
     }
 }
 
-/// Without the hash, as above.
+/// Omits the hash, which could be used to guess the secret.
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
         Self::object([

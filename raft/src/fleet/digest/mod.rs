@@ -33,8 +33,8 @@ fn row_digest(bytes: &mut Vec<u8>, key: &RowKey, row: &Row) -> u128 {
     let key = key.to_bytes();
     bytes.extend((key.len() as u64).to_le_bytes());
     bytes.extend(key);
-    let fed = row.serialize(&mut serializer::DigestSerializer(bytes));
-    debug_assert!(fed.is_ok(), "every row can be serialized");
+    let serialized = row.serialize(&mut serializer::DigestSerializer(bytes));
+    debug_assert!(serialized.is_ok(), "every row can be serialized");
     let hash = Sha256::digest(&*bytes);
     let (first, _) = hash.split_first_chunk::<16>().unwrap_or((&[0; 16], &[]));
     u128::from_le_bytes(*first)

@@ -9,7 +9,7 @@ use super::super::context::Context;
 use super::super::rollout_failures::ReportedFailure;
 use super::super::{Fleet, SAFETY_LEVEL};
 use super::Owner;
-use super::report::{take_update, within_limits};
+use super::report::{apply_update, within_limits};
 use crate::effect::Effect;
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::OpOutcome;
@@ -24,10 +24,10 @@ impl Fleet {
         expect: Option<Fence>,
         (transport, first_report): (Transport, Option<&AgentUpdate>),
     ) -> OpOutcome {
-        let known = self.agents.get(&uid).cloned();
-        let created = known.is_none();
+        let stored = self.agents.get(&uid).cloned();
+        let created = stored.is_none();
         let mut last_sequence = None;
-        match &known {
+        match &stored {
             None if self.agents.len() >= owner.agents_max as usize => {
                 return OpOutcome::AgentLimit;
             }
@@ -48,7 +48,7 @@ impl Fleet {
             }
         }
         let fence = self.next_fence();
-        let mut agent = known.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
+        let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
         agent.session = Some(Session {
             node: owner.node,
             epoch: owner.epoch,
@@ -59,7 +59,8 @@ impl Fleet {
         let first_report = first_report.filter(|_| !agent.is_described());
         let mut described =
             first_report.and_then(|first_report| describe(&agent, owner, first_report, cx.wall_ms));
-        // At this level only, the time marked agents that arrived unhealthy. Replayed entries must give the same state.
+        // Only at `SAFETY_LEVEL`, `since_ms == first_seen_ms` marks an agent whose first report was unhealthy.
+        // The rule is kept because replayed entries must produce the same state.
         if let Some(health) = described
             .as_mut()
             .and_then(|described| described.health.as_mut())
@@ -101,7 +102,7 @@ fn describe(
     wall_ms: u64,
 ) -> Option<AgentRecord> {
     let mut described = agent.clone();
-    take_update(&mut described, first_report, wall_ms);
+    apply_update(&mut described, first_report, wall_ms);
     described.home = owner.node;
     described.last_change_ms = wall_ms;
     within_limits(&described).then_some(described)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::super::Fleet;
 use super::super::context::Context;
-use super::super::create_token::fits;
+use super::super::create_token::labels_fit;
 use super::super::enrollment::{EnrollmentCheck, EnrollmentLimits};
 use super::super::sizes::record_bytes;
 use super::Owner;
@@ -40,8 +40,8 @@ impl Fleet {
         let Some(token) = self.enrollment_token(token).cloned() else {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);
         };
-        let known = self.agent_record(agent).cloned();
-        let mut record = known.map_or_else(|| new_record(cx, owner, agent), Arc::unwrap_or_clone);
+        let stored = self.agent_record(agent).cloned();
+        let mut record = stored.map_or_else(|| new_record(cx, owner, agent), Arc::unwrap_or_clone);
         let before = self.enrollments.get(&agent);
         let before = before.map_or(&[][..], |before| &before.labels);
         relabel(&mut record, before, &token.labels);
@@ -78,7 +78,7 @@ fn relabel(
         !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0)
     });
     record.server_labels.extend(new_labels.iter().cloned());
-    if !fits(&record.server_labels) {
+    if !labels_fit(&record.server_labels) {
         record.server_labels = new_labels.to_vec();
     }
     record.server_labels.sort();

@@ -64,11 +64,11 @@ impl Fleet {
             epoch: batch.epoch,
             agents_max: batch.agents_max,
         };
-        // Rows reserved for later operations. A rename can only use the others.
-        let mut reserved_rows: usize = batch.ops.iter().map(rows_at_least).sum();
+        // Rows reserved for later operations. A rename must not use them.
+        let mut reserved_rows: usize = batch.ops.iter().map(min_rows).sum();
         let mut outcomes = Vec::with_capacity(batch.ops.len());
         for op in &batch.ops {
-            reserved_rows -= rows_at_least(op);
+            reserved_rows -= min_rows(op);
             outcomes.push(match op {
                 SessionOp::Claim {
                     uid,
@@ -101,7 +101,7 @@ impl Fleet {
 }
 
 /// Rows that an operation needs if no deliveries are queued for its agent.
-fn rows_at_least(op: &SessionOp) -> usize {
+fn min_rows(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. }
         | SessionOp::ClaimDescribed { .. }

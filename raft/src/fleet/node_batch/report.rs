@@ -21,33 +21,33 @@ impl Fleet {
         uid: InstanceUid,
         update: &AgentUpdate,
     ) -> OpOutcome {
-        let Some(known) = self.agents.get(&uid) else {
+        let Some(stored) = self.agents.get(&uid) else {
             return OpOutcome::NotOwner;
         };
-        if !owner.owns(known) {
+        if !owner.owns(stored) {
             return OpOutcome::NotOwner;
         }
-        let mut agent = (**known).clone();
+        let mut agent = (**stored).clone();
         if self.meta.feature_level >= SCALE_LEVEL
             && update
                 .sent_hash
-                .is_some_and(|hash| !known.config.has_seen(hash))
+                .is_some_and(|hash| !stored.config.has_seen(hash))
             && let Some(health) = &mut agent.health
         {
             health.precedes_offer = !health.healthy;
         }
-        take_update(&mut agent, update, cx.wall_ms);
+        apply_update(&mut agent, update, cx.wall_ms);
         agent.home = owner.node;
-        if agent == **known {
+        if agent == **stored {
             return OpOutcome::Done;
         }
         if !within_limits(&agent) {
             return OpOutcome::TooLarge;
         }
-        let placement = agent.description != known.description;
+        let placement = agent.description != stored.description;
         agent.last_change_ms = cx.wall_ms;
-        let failure = ReportedFailure::of(known, &agent);
-        let recovered = known
+        let failure = ReportedFailure::of(stored, &agent);
+        let recovered = stored
             .config
             .failed_hash
             .filter(|_| agent.config.failed_hash.is_none());
@@ -63,7 +63,7 @@ impl Fleet {
     }
 }
 
-pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms: u64) {
+pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms: u64) {
     if let Some(description) = &update.description {
         agent.description = Arc::clone(description);
     }
@@ -79,7 +79,7 @@ pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms
     }
     let is_unhealthy = agent.health.as_ref().is_some_and(|health| !health.healthy);
     if let Some(report) = &update.config {
-        take_config(&mut agent.config, report, is_unhealthy);
+        apply_config_report(&mut agent.config, report, is_unhealthy);
     }
     end_failure(&mut agent.config, is_unhealthy);
     if let Some(effective) = update.effective {
@@ -103,11 +103,11 @@ pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms
 }
 
 /// `since_ms` is the time of the entry in which `healthy` last changed.
-fn merge_health(known: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
-    let continued = known.filter(|known| known.healthy == reported.healthy);
+fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
+    let continued = stored.filter(|stored| stored.healthy == reported.healthy);
     Health {
-        since_ms: continued.map_or(wall_ms, |known| known.since_ms),
-        precedes_offer: continued.is_some_and(|known| known.precedes_offer),
+        since_ms: continued.map_or(wall_ms, |stored| stored.since_ms),
+        precedes_offer: continued.is_some_and(|stored| stored.precedes_offer),
         ..reported.clone()
     }
 }
@@ -116,7 +116,7 @@ fn merge_health(known: Option<&Health>, reported: &Health, wall_ms: u64) -> Heal
 ///
 /// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash,
 /// as after a rollback, does not clear it. A hash in another server's format is never recorded as failed.
-fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
+fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
     let previous_hash = to_config_hash(config.reported_hash.as_deref());
     let previous_status = std::mem::replace(&mut config.status, report.status);
     config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.clone());
@@ -154,9 +154,9 @@ fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bo
 
 /// Clears a failure once the agent reports the same hash as APPLIED and is healthy, in any order.
 fn end_failure(config: &mut ConfigState, is_unhealthy: bool) {
-    let runs = to_config_hash(config.reported_hash.as_deref());
-    let is_over = config.status == ConfigStatus::Applied && runs == config.failed_hash;
-    if is_over && runs.is_some() && !is_unhealthy {
+    let running_hash = to_config_hash(config.reported_hash.as_deref());
+    let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
+    if is_applied && running_hash.is_some() && !is_unhealthy {
         config.failed_hash = None;
         config.error = Arc::default();
     }

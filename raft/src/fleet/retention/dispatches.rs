@@ -19,8 +19,8 @@ impl Fleet {
         }
         let mut count = 0;
         for id in dispatches {
-            let known = self.dispatches.get(id);
-            if !known.is_some_and(|dispatch| is_past_retention(dispatch, cx.time_ms)) {
+            let stored = self.dispatches.get(id);
+            if !stored.is_some_and(|dispatch| is_past_retention(dispatch, cx.time_ms)) {
                 continue;
             }
             while cx.rows_left() > 0 {

@@ -17,11 +17,11 @@ impl Fleet {
         cx: &mut Context<'_>,
         name: &Arc<str>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.configurations.get(name).cloned();
-        let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        let spare = self.spare_versions(&known);
+        let stored = self.configurations.get(name).cloned();
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let spare = self.spare_versions(&stored);
         let mut removed = BTreeSet::new();
-        for version in &known.versions {
+        for version in &stored.versions {
             if !spare.contains(&version.number) {
                 continue;
             }
@@ -33,10 +33,11 @@ impl Fleet {
             removed.insert(version.number);
         }
         if !removed.is_empty() {
-            let mut left = Arc::unwrap_or_clone(known);
-            left.versions
+            let mut remaining = Arc::unwrap_or_clone(stored);
+            remaining
+                .versions
                 .retain(|version| !removed.contains(&version.number));
-            self.put_configuration(cx, left);
+            self.put_configuration(cx, remaining);
         }
         Ok(Outcome::Removed {
             count: u32::try_from(removed.len()).unwrap_or(u32::MAX),
@@ -65,19 +66,20 @@ impl Fleet {
     /// They are not among the newest, no group is assigned to them, and no group would revert to them.
     pub fn spare_versions(&self, configuration: &Configuration) -> BTreeSet<u32> {
         let versions = &configuration.versions;
-        let beyond = versions.len().saturating_sub(VERSIONS_KEPT);
-        let old = versions.iter().take(beyond).map(|version| version.number);
+        let excess = versions.len().saturating_sub(VERSIONS_KEPT);
+        let old = versions.iter().take(excess).map(|version| version.number);
         let mut spare: BTreeSet<u32> = old.collect();
         if spare.is_empty() {
             return spare;
         }
         for group in self.groups(None) {
             let assignment = group.assignment.iter();
-            let assigned = assignment.flat_map(|given| given.settled.iter().chain(&given.next));
+            let assigned =
+                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
             let rollout = self.rollouts.get(&group.name);
             let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
             let referred = assigned.chain(previous);
-            for version in referred.filter(|given| given.configuration == configuration.name) {
+            for version in referred.filter(|version| version.configuration == configuration.name) {
                 spare.remove(&version.version);
             }
         }

@@ -31,7 +31,7 @@ use crate::rows::RowKey;
 pub(super) const ACTOR: &str = "rollout";
 
 /// The number of records that one entry can remove.
-const DROPPED_MAX: usize = 16;
+const REMOVALS_MAX: usize = 16;
 
 impl Fleet {
     /// Returns the rollout with this id.
@@ -248,7 +248,7 @@ impl Fleet {
         }
     }
 
-    /// Starts rolling back the open rollout of a group. Returns `false` unless it rolls out this version.
+    /// Starts rolling back the open rollout of a group. Returns `false` if there is none for this version.
     ///
     /// If no version was settled before, agents keep their configuration.
     pub(super) fn start_rollback(
@@ -309,7 +309,7 @@ impl Fleet {
 
     /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.
     fn drop_old_rollouts(&mut self, cx: &mut Context<'_>) {
-        for _ in 0..DROPPED_MAX.min(cx.rows_left()) {
+        for _ in 0..REMOVALS_MAX.min(cx.rows_left()) {
             let oldest = (&self.rollout_records)
                 .into_iter()
                 .find(|(_, record)| !record.is_open())

@@ -142,7 +142,7 @@ impl Fleet {
         Ok(self.put_rollout_record(cx, record))
     }
 
-    /// Returns `true` unless it is certain that an open rollout has reached no agent.
+    /// Returns `true` if an open rollout may already have reached an agent.
     pub(super) fn may_have_offered(&self, record: &RolloutRecord) -> bool {
         let assignment = self
             .groups

@@ -83,13 +83,13 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     log.agent(1, "prod");
     let set_labels = labels(1, &[("team", "core"), ("env", "x\"y")]);
     let applied = apply_as_operator(&mut log, set_labels.clone());
-    let found = record(&applied).expect("a record");
+    let audit_record = record(&applied).expect("a record");
     assert_eq!(
-        (&*found.action, &*found.target),
+        (&*audit_record.action, &*audit_record.target),
         ("agent.label", &*uid(1).to_string())
     );
     assert_eq!(
-        (&*found.before, &*found.after),
+        (&*audit_record.before, &*audit_record.after),
         ("[]", "[\"env=x\\\"y\",\"team=core\"]")
     );
     assert_eq!(
@@ -106,10 +106,13 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     assert_eq!(record(&refused), None);
     log.register(NODE);
-    let found = record(&apply_as_operator(&mut log, forget)).expect("a record");
-    assert_eq!((&*found.action, &*found.after), ("agent.forget", "null"));
+    let audit_record = record(&apply_as_operator(&mut log, forget)).expect("a record");
+    assert_eq!(
+        (&*audit_record.action, &*audit_record.after),
+        ("agent.forget", "null")
+    );
     let before = "{\"agent_type\":\"\",\"labels\":[\"env=x\\\"y\",\"team=core\"],\"name\":\"web-1\",\"queued\":1}";
-    assert_eq!(&*found.before, before);
+    assert_eq!(&*audit_record.before, before);
 }
 
 /// The bytes that are hashed must not change, because auditors compute the hashes too.
@@ -229,7 +232,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         Fleet::load(rows.into_iter())
     };
     let mut log = Log {
-        fleet: fleet(head(1)).expect("a fleet"),
+        fleet: fleet(head(1)).expect("the rows can be loaded"),
         ..Log::default()
     };
     let applied = apply_as_operator(&mut log, put(5));

@@ -66,7 +66,7 @@ impl Restart {
         Self { log, id }
     }
 
-    fn of(agents: u32) -> Self {
+    fn with_agents(agents: u32) -> Self {
         let mut restart = Self::create(agents, None);
         for n in 0..agents.into() {
             restart.add(n..n + 1);
@@ -86,7 +86,10 @@ impl Restart {
     }
 
     fn record(&self) -> &Dispatch {
-        self.log.fleet.dispatch(self.id).expect("known")
+        self.log
+            .fleet
+            .dispatch(self.id)
+            .expect("the dispatch exists")
     }
 
     fn progress(&self) -> &BulkProgress {
@@ -109,15 +112,16 @@ impl Restart {
 
     /// Tries to restart every agent, and returns the number of agents for which the fleet allows it.
     fn restart_released(&mut self) -> usize {
-        let all = 0..self.log.fleet.agents_len() as u64;
-        all.filter(|n| {
-            let sent = self
-                .fence(*n)
-                .map(|fence| MarkTo::Sent { fence, hash: None });
-            sent.is_some_and(|sent| self.log.mark(self.id, *n, sent))
-                && self.log.mark(self.id, *n, MarkTo::Succeeded)
-        })
-        .count()
+        let agents = 0..self.log.fleet.agents_len() as u64;
+        agents
+            .filter(|n| {
+                let sent = self
+                    .fence(*n)
+                    .map(|fence| MarkTo::Sent { fence, hash: None });
+                sent.is_some_and(|sent| self.log.mark(self.id, *n, sent))
+                    && self.log.mark(self.id, *n, MarkTo::Succeeded)
+            })
+            .count()
     }
 
     fn set_health(&mut self, n: u64, healthy: bool) {
@@ -139,7 +143,7 @@ impl Restart {
     }
 
     fn disconnect(&mut self, n: u64, reason: ReleaseReason) {
-        let fence = self.fence(n).expect("connected");
+        let fence = self.fence(n).expect("the agent is connected");
         self.log.batch(vec![SessionOp::Release {
             uid: uid(n),
             fence,
@@ -155,7 +159,7 @@ impl Restart {
 
 #[test]
 fn batches_double_up_to_a_quarter_of_the_agents() {
-    let mut restart = Restart::of(1_200);
+    let mut restart = Restart::with_agents(1_200);
     let mut sizes = Vec::new();
     while restart.step().is_some() {
         assert_eq!(restart.step(), None, "the batch is not finished");
@@ -167,7 +171,7 @@ fn batches_double_up_to_a_quarter_of_the_agents() {
 
 #[test]
 fn the_next_batch_waits_until_agents_are_healthy_again() {
-    let mut restart = Restart::of(25);
+    let mut restart = Restart::with_agents(25);
     assert_eq!(restart.step(), Some(0));
     assert_eq!(restart.log.fleet.sendable_to(uid(9)).count(), 1);
     assert_eq!(restart.log.fleet.sendable_to(uid(10)).count(), 0);
@@ -182,7 +186,7 @@ fn the_next_batch_waits_until_agents_are_healthy_again() {
 
 #[test]
 fn failures_of_all_batches_add_up_and_stop_the_restart() {
-    let mut restart = Restart::of(400);
+    let mut restart = Restart::with_agents(400);
     restart.step();
     restart.restart_released();
     restart.set_health(1, false);
@@ -202,7 +206,7 @@ fn failures_of_all_batches_add_up_and_stop_the_restart() {
 
 #[test]
 fn an_agent_that_leaves_before_its_turn_is_not_restarted_later() {
-    let mut restart = Restart::of(12);
+    let mut restart = Restart::with_agents(12);
     restart.disconnect(0, ReleaseReason::Lost);
     restart.step();
     restart.disconnect(1, ReleaseReason::Lost);
@@ -253,7 +257,7 @@ fn an_incomplete_set_reaches_no_agent() {
 
 #[test]
 fn an_interrupted_cancellation_is_completed() {
-    let mut restart = Restart::of(300);
+    let mut restart = Restart::with_agents(300);
     restart.log.apply(Proposal::CancelDispatch {
         dispatch: restart.id,
     });

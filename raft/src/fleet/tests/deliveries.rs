@@ -11,11 +11,11 @@ fn sent(fence: Fence) -> MarkTo {
 }
 
 fn counts(log: &Log, id: DispatchId) -> Counts {
-    log.fleet.dispatch(id).expect("known").counts
+    log.fleet.dispatch(id).expect("the dispatch exists").counts
 }
 
 fn expand(log: &mut Log, id: DispatchId) -> Applied {
-    let cursor = match log.fleet.dispatch(id).expect("known").state {
+    let cursor = match log.fleet.dispatch(id).expect("the dispatch exists").state {
         DispatchState::Expanding { cursor } => cursor,
         other => panic!("{other:?}"),
     };
@@ -42,7 +42,7 @@ fn a_delivery_finishes_once() {
     assert!(matches!(cancelled, Outcome::Deliveries { taken, .. } if taken.is_empty()));
     assert_eq!(log.state(id, 1), Some(DeliveryState::Succeeded));
     assert_eq!(counts(&log, id).succeeded, 1);
-    let state = log.fleet.dispatch(id).expect("known").state;
+    let state = log.fleet.dispatch(id).expect("the dispatch exists").state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -107,11 +107,11 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     for n in 0..agents {
         log.agent(n, if n == 5 { "dev" } else { "prod" });
     }
-    let named = AgentUpdate {
+    let incapable = AgentUpdate {
         capabilities: None,
         ..described("prod")
     };
-    log.batch(vec![arrive(agents, named)]);
+    log.batch(vec![claim_described(agents, incapable)]);
     log.claim(agents + 1);
     let id = log.dispatch(Target::Selector(selector("env!=dev")));
     assert_eq!(counts(&log, id), Counts::default());
@@ -124,17 +124,17 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
         cursor: None,
     });
     assert_eq!(again, Outcome::Rejected(Rejection::CursorMoved));
-    // An agent that is added after the cursor gets a delivery, and one before it does not.
+    // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.
     log.agent(agents + 5, "prod");
     assert!(matches!(
         expand(&mut log, id).outcome,
         Outcome::Deliveries { more: false, .. }
     ));
-    let found = counts(&log, id);
+    let totals = counts(&log, id);
     assert_eq!(
-        (found.queued, found.failed),
-        (u32::try_from(agents).expect("small"), 1),
-        "one lacks the capability"
+        (totals.queued, totals.failed),
+        (u32::try_from(agents).expect("the count fits"), 1),
+        "one agent lacks the capability"
     );
     assert_eq!(log.state(id, 5), None);
     assert_eq!(
@@ -143,7 +143,7 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     );
     assert_eq!(log.state(id, agents + 1), None, "it has no description");
     assert_eq!(
-        log.fleet.dispatch(id).expect("known").state,
+        log.fleet.dispatch(id).expect("the dispatch exists").state,
         DispatchState::Active
     );
 }
@@ -151,9 +151,10 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
 #[test]
 fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
     let mut log = Log::with_node();
-    let all = EXPAND_LOOKED_AT_MAX as u64 + 100;
-    for first in (0..all).step_by(500) {
-        let ops = (first..all.min(first + 500)).map(|n| arrive(n, described("prod")));
+    let agent_count = EXPAND_LOOKED_AT_MAX as u64 + 100;
+    for first in (0..agent_count).step_by(500) {
+        let ops =
+            (first..agent_count.min(first + 500)).map(|n| claim_described(n, described("prod")));
         log.batch(ops.collect());
     }
     let id = log.dispatch(Target::Selector(selector("env=none")));
@@ -165,7 +166,7 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
         expand(&mut log, id).outcome,
         Outcome::Deliveries { more: false, .. }
     ));
-    let state = log.fleet.dispatch(id).expect("known").state;
+    let state = log.fleet.dispatch(id).expect("the dispatch exists").state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -215,10 +216,10 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
         }
     }
     assert_eq!(steps, 2);
-    let found = counts(&log, id);
-    assert_eq!((found.queued, found.sent, found.cancelled), (0, 1, 511));
+    let totals = counts(&log, id);
+    assert_eq!((totals.queued, totals.sent, totals.cancelled), (0, 1, 511));
     assert_eq!(
-        log.fleet.dispatch(id).expect("known").state,
+        log.fleet.dispatch(id).expect("the dispatch exists").state,
         DispatchState::Active
     );
     assert!(log.mark(id, 0, MarkTo::Succeeded));
@@ -256,7 +257,7 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
     assert!(matches!(applied.outcome, Outcome::Dispatch(_)));
     assert!(
         log.fleet.dispatch(first).is_none(),
-        "the oldest finished one is removed"
+        "the oldest finished dispatch is removed"
     );
     assert!(
         applied
@@ -272,5 +273,8 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
         let row = log.fleet.row(&key)?;
         Some((key, row))
     });
-    assert_eq!(Fleet::load(rows).expect("loads"), log.fleet);
+    assert_eq!(
+        Fleet::load(rows).expect("the rows can be loaded"),
+        log.fleet
+    );
 }

@@ -8,7 +8,7 @@ use crate::records::{Assignment, VersionRef};
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log
         .fleet
-        .desired(log.fleet.agent_record(uid(n)).expect("known"));
+        .desired(log.fleet.agent_record(uid(n)).expect("the agent exists"));
     (
         desired.group.map(|group| group.name.to_string()),
         desired
@@ -96,7 +96,7 @@ fn at_the_same_priority_groups_with_conditions_precede_the_others() {
     }
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| Some((key.clone(), log.fleet.row(&key)?)));
-    let loaded = Fleet::load(rows).expect("whole");
+    let loaded = Fleet::load(rows).expect("the rows can be loaded");
     assert_eq!(loaded, log.fleet);
 }
 
@@ -105,19 +105,19 @@ fn omitted_fields_of_a_group_keep_their_values() {
     let mut log = Log::with_node();
     log.version("edge", 1);
     log.group("g", 7, "env=prod", newest("edge"));
-    let kept = log.fleet.group("g").expect("made").clone();
+    let original = log.fleet.group("g").expect("the group exists").clone();
     let same = PutGroup {
         name: "g".into(),
-        revision: Some(kept.revision),
+        revision: Some(original.revision),
         selector: None,
         priority: None,
         assign: Assign::Keep,
         pace: None,
     };
     let put = log.apply(Proposal::PutGroup(same.clone()));
-    assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&kept));
+    assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));
     let stale = PutGroup {
-        revision: Some(kept.revision - 1),
+        revision: Some(original.revision - 1),
         priority: Some(1),
         ..same
     };
@@ -147,7 +147,7 @@ fn the_threshold_decides_between_settled_and_next() {
         log.agent(n, "prod");
     }
     let reached = |log: &mut Log, assignment: &Assignment| {
-        let mut group = (**log.fleet.group("g").expect("made")).clone();
+        let mut group = (**log.fleet.group("g").expect("the group exists")).clone();
         group.assignment = Some(assignment.clone());
         log.fleet.derived.groups.insert(&Arc::new(group));
         (0..agents)
@@ -163,7 +163,7 @@ fn the_threshold_decides_between_settled_and_next() {
             before.iter().all(|n| now.contains(n)),
             "no agent returns to the old version"
         );
-        let expected = usize::try_from(agents * share / 4).expect("small");
+        let expected = usize::try_from(agents * share / 4).expect("the count fits");
         assert!(now.len().abs_diff(expected) < 50, "{share}: {}", now.len());
         before = now;
     }
@@ -173,13 +173,13 @@ fn the_threshold_decides_between_settled_and_next() {
     assert_eq!(all, agents, "none of them has a configuration");
 }
 
-/// Must not change: all versions that apply a log need the same order of agents.
+/// Must not change: all Ampora versions that apply the same log must order agents identically.
 #[test]
 fn placement_never_changes() {
     let at = |n: u64, h: u8| super::super::placement(uid(n), hash(h));
-    let found = [at(0, 0), at(1, 0), at(0, 1), at(u64::MAX - 1, 255)];
+    let placements = [at(0, 0), at(1, 0), at(0, 1), at(u64::MAX - 1, 255)];
     assert_eq!(
-        found,
+        placements,
         [
             5_604_704_593_066_371_132,
             14_019_366_298_663_682_474,
@@ -199,8 +199,8 @@ proptest! {
         let mut log = Log::with_node();
         log.agent(1, "prod");
         let selectors = ["*", "env=prod", "env=dev"];
-        for (name, priority, chosen) in &groups {
-            log.group(name, *priority, selectors[*chosen], Assign::Nothing);
+        for (name, priority, selector_index) in &groups {
+            log.group(name, *priority, selectors[*selector_index], Assign::Nothing);
         }
         let matching = log.fleet.groups(None).filter(|group| &*group.selector.source != "env=dev");
         let ranked = matching.map(|group| {

@@ -7,10 +7,10 @@ use super::generate::entry;
 use super::model::aim;
 use super::*;
 
-fn loaded(fleet: &Fleet) -> Fleet {
+fn reloaded(fleet: &Fleet) -> Fleet {
     let rows = fleet.row_keys();
     let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    Fleet::load(rows).expect("the rows of a fleet")
+    Fleet::load(rows).expect("the rows can be loaded")
 }
 
 proptest! {
@@ -21,13 +21,13 @@ proptest! {
     #[test]
     fn digests_are_equal_exactly_if_the_fleets_are(
         entries in prop::collection::vec(entry(), 1..60),
-        at in 0..60_usize,
+        reload_at in 0..60_usize,
     ) {
         let (mut log, mut other) = (Log::default(), Log::default());
-        for (place, mut entry) in entries.into_iter().enumerate() {
+        for (position, mut entry) in entries.into_iter().enumerate() {
             aim(&mut entry, &log.fleet);
-            if place == at {
-                other.fleet = loaded(&other.fleet);
+            if position == reload_at {
+                other.fleet = reloaded(&other.fleet);
             }
             let before = log.fleet.clone();
             log.entry(entry.clone());

@@ -15,7 +15,7 @@ fn note(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
     log.fleet.downtime().total_ms
 }
 
-/// A fleet whose first leader stopped at this fleet time. Its wall clock was synchronous with it.
+/// A fleet whose first leader stopped at this fleet time. The leader's wall clock kept pace with fleet time.
 fn stopped_at(fleet_ms: u64) -> Log {
     let mut log = Log::with_node();
     assert_eq!(note(&mut log, true, 0, WALL_MS), 0);
@@ -44,10 +44,10 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Expired));
     assert_eq!(log.state(ids[1], 1), Some(DeliveryState::Queued));
     // A later dispatch has its full duration.
-    let Outcome::Dispatch(made) = log.outcome(restart_request(1)) else {
+    let Outcome::Dispatch(created) = log.outcome(restart_request(1)) else {
         panic!("refused");
     };
-    assert_eq!(made.expires_at_ms, 5_000 + 2 * HOUR_MS);
+    assert_eq!(created.expires_at_ms, 5_000 + 2 * HOUR_MS);
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl Log {
         );
     }
 
-    fn enrolled(&mut self, n: u64, token: &str) -> OpOutcome {
+    fn try_enroll(&mut self, n: u64, token: &str) -> OpOutcome {
         self.batch(vec![enroll(n, token)]).remove(0)
     }
 
@@ -61,7 +61,7 @@ impl Log {
     fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
         self.fleet
             .agent_record(uid(n))
-            .expect("known")
+            .expect("the agent exists")
             .server_labels
             .clone()
     }
@@ -75,11 +75,11 @@ fn refused(why: EnrollmentRefusal) -> OpOutcome {
 fn the_use_limit_counts_distinct_agents_and_rejects_only_new_agents() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", Some(2), None));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
-    assert_eq!(log.enrolled(2, "a"), OpOutcome::Done);
-    assert_eq!(log.enrolled(3, "a"), refused(EnrollmentRefusal::Spent));
-    assert_eq!(log.enrolled(2, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(2, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(3, "a"), refused(EnrollmentRefusal::Spent));
+    assert_eq!(log.try_enroll(2, "a"), OpOutcome::Done);
     assert!(log.fleet.agent_record(uid(3)).is_none());
     assert_eq!(log.server_labels(1), labels(&[("env", "a")]));
     assert_eq!(log.fleet.enrolled_len("a"), 2);
@@ -89,10 +89,10 @@ fn the_use_limit_counts_distinct_agents_and_rejects_only_new_agents() {
 fn an_expired_token_only_rejects_new_agents() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, Some(1_000)));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     log.time_ms = 1_000;
-    assert_eq!(log.enrolled(2, "a"), refused(EnrollmentRefusal::Expired));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(2, "a"), refused(EnrollmentRefusal::Expired));
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
 }
 
 #[test]
@@ -101,11 +101,11 @@ fn an_agent_is_bound_to_its_token_until_it_is_revoked() {
     for id in ["a", "b"] {
         log.add_enrollment_token(token(id, None, None));
     }
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
-    assert_eq!(log.enrolled(1, "b"), refused(EnrollmentRefusal::Foreign));
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     assert!(log.revoke("a").effects.contains(&Effect::TokensChanged));
-    assert_eq!(log.enrolled(1, "a"), refused(EnrollmentRefusal::Revoked));
-    assert_eq!(log.enrolled(1, "b"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), refused(EnrollmentRefusal::Revoked));
+    assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "b")]));
     let again = log.outcome(Proposal::DeleteEnrollmentToken { id: "a".into() });
     assert_eq!(
@@ -146,8 +146,8 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", Some(1), None));
     log.add_enrollment_token(token("b", None, None));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
-    assert_eq!(log.enrolled(2, "b"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
     let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
     let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
     for n in [1, 2] {
@@ -155,9 +155,9 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     }
     assert_eq!(log.fleet.enrolled_len("a"), 1);
     assert_eq!(log.fleet.enrolled_len("b"), 1);
-    assert_eq!(log.enrolled(1, "b"), refused(EnrollmentRefusal::Foreign));
+    assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     log.add_enrollment_token(token("c", None, None));
-    assert_eq!(log.enrolled(2, "c"), refused(EnrollmentRefusal::Foreign));
+    assert_eq!(log.try_enroll(2, "c"), refused(EnrollmentRefusal::Foreign));
     let one_each = |n| SessionOp::Enroll {
         uid: uid(n),
         token: "b".into(),
@@ -174,8 +174,8 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
         ],
         "removed agents do not count"
     );
-    assert_eq!(log.enrolled(3, "a"), refused(EnrollmentRefusal::Spent));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(3, "a"), refused(EnrollmentRefusal::Spent));
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "a")]));
 }
 
@@ -234,17 +234,17 @@ fn agents_without_data_are_removed_with_their_token() {
         ..AgentUpdate::default()
     };
     log.batch(vec![report(3, update)]);
-    let held = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
-    let held = held.expect("a session");
+    let owner = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
+    let owner = owner.expect("a session");
     let revoked = log.revoke("a");
     let moved = Effect::SessionMoved {
         uid: uid(1),
-        from: held.node,
-        fence: held.fence,
+        from: owner.node,
+        fence: owner.fence,
     };
     assert!(revoked.effects.contains(&moved), "{:?}", revoked.effects);
-    let left: Vec<_> = log.fleet.agents(None).map(|agent| agent.uid).collect();
-    assert_eq!(left, [uid(2), uid(3)]);
+    let remaining: Vec<_> = log.fleet.agents(None).map(|agent| agent.uid).collect();
+    assert_eq!(remaining, [uid(2), uid(3)]);
 }
 
 fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposal {
@@ -282,7 +282,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     assert_eq!(
         last,
         Outcome::Rejected(Rejection::LastAdminToken),
-        "b ends soon"
+        "token b expires soon"
     );
     log.time_ms = 100;
     let last = log.outcome(delete("a"));
@@ -293,8 +293,8 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     );
     assert!(log.fleet.has_tokens_to_sweep(100));
     log.outcome(Proposal::SweepTokens { limit: 100 });
-    let left: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
-    assert_eq!(left, ["a"]);
+    let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
+    assert_eq!(remaining, ["a"]);
     assert!(log.fleet.token_note("v").is_none() && log.fleet.token(&[b'v'; 32]).is_none());
     log.outcome(create_api_token("c", Role::Admin, None));
     assert_eq!(log.outcome(delete("a")), Outcome::Done);
@@ -316,16 +316,16 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     };
     let refused = log.outcome(Proposal::CreateEnrollmentToken { token: large });
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     // The operator has given as many labels as are allowed.
-    let mut record = (**log.fleet.agent_record(uid(1)).expect("known")).clone();
+    let mut record = (**log.fleet.agent_record(uid(1)).expect("the agent exists")).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
     let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
     let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
     log.fleet.put_agent(&mut cx, record);
     log.revoke("a");
-    assert_eq!(log.enrolled(1, "b"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);
     assert_eq!(log.server_labels(1).len(), 1);
 }
 
@@ -333,13 +333,16 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
 fn operators_cannot_remove_the_labels_of_a_token() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
-    assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
-    log.batch(vec![arrive(1, described("dev"))]);
-    let own = ("env", "a");
+    assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
+    log.batch(vec![claim_described(1, described("dev"))]);
+    let token_label = ("env", "a");
     for (operator_labels, kept) in [
-        (&[("team", "core")][..], &[own, ("team", "core")][..]),
-        (&[("env", "b")], &[own]),
-        (&[], &[own]),
+        (
+            &[("team", "core")][..],
+            &[token_label, ("team", "core")][..],
+        ),
+        (&[("env", "b")], &[token_label]),
+        (&[], &[token_label]),
     ] {
         assert_eq!(
             log.outcome(super::labels::labels(1, operator_labels)),
@@ -384,7 +387,7 @@ fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
         to: uid(2),
     };
     assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
-    assert_eq!(log.enrolled(2, "b"), OpOutcome::Done);
+    assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
     let now = labels(&[("env", "b"), ("team", "core")]);
     assert_eq!(log.server_labels(2), now);
     assert_eq!(log.fleet.token_labels(uid(2)), labels(&[("env", "b")]));

@@ -34,7 +34,7 @@ fn text() -> impl Strategy<Value = Arc<str>> {
     ]
 }
 
-fn chosen() -> impl Strategy<Value = Selector> {
+fn any_selector() -> impl Strategy<Value = Selector> {
     prop::sample::select(vec!["*", "env=a", "env!=a", "!env", "agent_type=b"]).prop_map(selector)
 }
 
@@ -202,7 +202,7 @@ fn groups() -> impl Strategy<Value = Proposal> {
         (
             text(),
             revision(),
-            option::of(chosen()),
+            option::of(any_selector()),
             option::of(any::<i32>()),
             assign(),
             pace
@@ -258,7 +258,7 @@ fn rollouts() -> BoxedStrategy<Proposal> {
 /// Generates changes of rollout records and configurations.
 fn records() -> impl Strategy<Value = Proposal> {
     let id = || number().prop_map(RolloutId);
-    let order = prop::sample::select(vec![
+    let command = prop::sample::select(vec![
         RolloutCommand::Pause,
         RolloutCommand::Resume,
         RolloutCommand::RollBack,
@@ -278,7 +278,7 @@ fn records() -> impl Strategy<Value = Proposal> {
     });
     prop_oneof![
         2 => vec(note, 0..3).prop_map(Proposal::NoteRollouts),
-        2 => (id(), order).prop_map(|(rollout, to)| Proposal::SteerRollout { rollout, to }),
+        2 => (id(), command).prop_map(|(rollout, to)| Proposal::SteerRollout { rollout, to }),
         1 => text().prop_map(|name| Proposal::DeleteConfiguration { name }),
     ]
 }
@@ -295,9 +295,9 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
     ];
     let target = prop_oneof![
         agent().prop_map(Target::Agent),
-        chosen().prop_map(Target::Selector),
-        (option::of(chosen()), 0..3_u32)
-            .prop_map(|(chosen, count)| super::bulk::target(chosen, count)),
+        any_selector().prop_map(Target::Selector),
+        (option::of(any_selector()), 0..3_u32)
+            .prop_map(|(selector, count)| super::bulk::target(selector, count)),
     ];
     let id = || number().prop_map(DispatchId);
     prop_oneof![
@@ -443,12 +443,12 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         1 => cluster::under(cluster::under(rollouts())).boxed(),
     ];
     let idempotency = option::weighted(0.2, ("[kl]", 0..2_u8))
-        .prop_map(|given| given.map(|(name, digest)| key(&name, digest)));
+        .prop_map(|pair| pair.map(|(name, digest)| key(&name, digest)));
     let time = prop_oneof![99 => 0..5_000_u64, 1 => any::<u64>()];
-    (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, by, idempotency, time_ms)| {
+    (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, roll, idempotency, time_ms)| {
         let is_by_operator = match proposal.proposer() {
-            ProposerKind::Operator | ProposerKind::Preparation => by < 128,
-            ProposerKind::System => by < 8,
+            ProposerKind::Operator | ProposerKind::Preparation => roll < 128,
+            ProposerKind::System => roll < 8,
         };
         let proposal = if is_by_operator {
             proposal.by_operator("192.0.2.7".into())

@@ -28,7 +28,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         Assign::Nothing,
     );
     let group = |log: &Log, n| {
-        let agent = log.fleet.agent_record(uid(n)).expect("known");
+        let agent = log.fleet.agent_record(uid(n)).expect("the agent exists");
         log.fleet
             .desired(agent)
             .group
@@ -46,7 +46,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     let kept = log
         .fleet
         .agent_record(uid(1))
-        .expect("known")
+        .expect("the agent exists")
         .server_labels
         .clone();
     let pair = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
@@ -67,7 +67,10 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     };
     assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(
-        log.fleet.agent_record(uid(2)).expect("known").server_labels,
+        log.fleet
+            .agent_record(uid(2))
+            .expect("the agent exists")
+            .server_labels,
         kept
     );
     assert_eq!(log.outcome(labels(2, &[])), Outcome::Done);
@@ -110,7 +113,7 @@ fn labels_count_towards_the_size_of_the_record() {
         value: "x".repeat(bytes).into(),
         scalar: true,
     };
-    let bare = record_bytes(log.fleet.agent_record(uid(1)).expect("known"));
+    let bare = record_bytes(log.fleet.agent_record(uid(1)).expect("the agent exists"));
     update.description = Some(Arc::new(Description {
         labels: vec![
             label(1, 1_000),

@@ -27,11 +27,11 @@ fn stage(n: u32, part: u16, parts: u16, bytes: usize) -> Proposal {
 #[test]
 fn full_batches_stay_within_the_rows_of_an_entry() {
     let mut log = Log::with_node();
-    let all = OPS_MAX as u64;
-    let claims: Vec<_> = (0..all).map(|n| claim(n, None)).collect();
+    let op_count = OPS_MAX as u64;
+    let claims: Vec<_> = (0..op_count).map(|n| claim(n, None)).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 1, claims));
     assert!(rows(&applied) <= ROWS_MAX, "{}", rows(&applied));
-    let renames: Vec<_> = (0..all)
+    let renames: Vec<_> = (0..op_count)
         .map(|n| SessionOp::Rename {
             from: uid(n),
             to: uid(n + 10_000),
@@ -45,9 +45,9 @@ fn full_batches_stay_within_the_rows_of_an_entry() {
         panic!("refused");
     };
     assert!(outcomes.iter().all(|outcome| *outcome == OpOutcome::Done));
-    let late = batch(NODE, log.epoch(), 4, vec![claim(1, None); OPS_MAX + 1]);
+    let oversized = batch(NODE, log.epoch(), 4, vec![claim(1, None); OPS_MAX + 1]);
     assert!(matches!(
-        log.outcome(late),
+        log.outcome(oversized),
         Outcome::Rejected(Rejection::TooLarge(_))
     ));
 }
@@ -101,8 +101,8 @@ fn parts_of_bodies_arrive_in_any_order_and_are_limited() {
     let large = log.outcome(stage(1, 0, 1, BODY_PART_BYTES_MAX + 1));
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
     for (part, parts) in [(0, 0), (1, 1), (u16::MAX, u16::MAX)] {
-        let odd = log.outcome(stage(1, part, parts, 1));
-        assert!(matches!(odd, Outcome::Rejected(_)), "{part} of {parts}");
+        let invalid = log.outcome(stage(1, part, parts, 1));
+        assert!(matches!(invalid, Outcome::Rejected(_)), "{part} of {parts}");
     }
     for part in (0..BODY_PARTS_MAX).rev() {
         assert_eq!(
@@ -130,16 +130,16 @@ fn the_oldest_unused_upload_is_removed_with_its_rows() {
     log.outcome(stage(0, 0, 2, 10));
     log.outcome(stage(0, 1, 2, 10));
     log.version("kept", 9);
-    for n in 1..u32::try_from(STAGED_MAX).expect("small") {
+    for n in 1..u32::try_from(STAGED_MAX).expect("the limit fits") {
         assert_eq!(log.apply(stage(n, 0, 1, 1)).puts.len(), 1);
     }
     let last = log.apply(stage(u32::MAX, 0, 1, 1));
-    let gone: Vec<_> = last
+    let removed: Vec<_> = last
         .puts
         .iter()
         .filter(|(_, bytes)| bytes.is_none())
         .collect();
-    assert_eq!(gone.len(), 2, "both parts of the first");
+    assert_eq!(removed.len(), 2, "both parts of the first upload");
     assert!(last.dirty.contains(&RowKey::BodyMeta(ConfigHash([0; 32]))));
     assert!(log.fleet.body(&hash(9)).is_some(), "a version uses it");
 }
@@ -175,13 +175,19 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     assert_eq!(
         create_version(2),
         (4, hash(2), true),
-        "so does later content"
+        "later content also creates a new version"
     );
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));
-    assert_eq!(log.fleet.configuration("edge").expect("made").newest, 4);
+    assert_eq!(
+        log.fleet
+            .configuration("edge")
+            .expect("the configuration exists")
+            .newest,
+        4
+    );
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("in memory");
+        let row = log.fleet.row(&key).expect("the row is in memory");
         (key, row)
     });
     assert!(

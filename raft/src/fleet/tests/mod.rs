@@ -143,23 +143,23 @@ impl Log {
             parts: 1,
             bytes: vec![n; 10].into(),
         }));
-        let made = self.outcome(Proposal::CreateVersion(CreateVersion {
+        let outcome = self.outcome(Proposal::CreateVersion(CreateVersion {
             configuration: name.into(),
             hash: hash(n),
             files: Vec::new(),
             comment: "".into(),
         }));
-        match made {
+        match outcome {
             Outcome::Version { version, .. } => version.number,
             other => panic!("{other:?}"),
         }
     }
 
-    fn group(&mut self, name: &str, priority: i32, chosen: &str, assign: Assign) {
+    fn group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
         let put = self.outcome(Proposal::PutGroup(PutGroup {
             name: name.into(),
             revision: None,
-            selector: Some(selector(chosen)),
+            selector: Some(selector(selector_text)),
             priority: Some(priority),
             assign,
             pace: None,
@@ -236,7 +236,7 @@ fn claim(n: u64, expect: Option<Fence>) -> SessionOp {
 }
 
 /// A claim of a new agent with its description.
-fn arrive(n: u64, first: AgentUpdate) -> SessionOp {
+fn claim_described(n: u64, first: AgentUpdate) -> SessionOp {
     SessionOp::ClaimDescribed {
         uid: uid(n),
         expect: None,

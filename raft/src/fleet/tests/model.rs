@@ -19,13 +19,13 @@ use crate::rows::{Row, RowKey};
 
 /// A fleet, and the rows that a store would contain for it.
 #[derive(Default)]
-pub(super) struct Checked {
+pub(super) struct CheckedLog {
     pub(super) fleet: Fleet,
     pub(super) rows: BTreeMap<RowKey, Row>,
     index: u64,
 }
 
-impl Checked {
+impl CheckedLog {
     /// Applies an entry to the fleet and to a copy loaded from the rows, then checks the results.
     pub(super) fn apply(&mut self, entry: &Entry) -> Applied {
         self.index += 1;
@@ -41,7 +41,7 @@ impl Checked {
             "the result depends only on state and entry"
         );
         self.check_rows(&applied);
-        check_refusal(&before, &self.fleet, &applied);
+        check_rejection(&before, &self.fleet, &applied);
         check_agents(&before, &self.fleet, &applied, entry);
         check_deliveries(&before, &self.fleet, &applied);
         check_groups(&before, &self.fleet, &applied);
@@ -59,20 +59,20 @@ impl Checked {
                 None => self.rows.remove(key),
             };
         }
-        let all = self.fleet.row_keys().filter_map(|key| {
+        let fleet_rows = self.fleet.row_keys().filter_map(|key| {
             let row = self.fleet.row(&key)?;
             Some((key, row))
         });
-        let mut all: BTreeMap<_, _> = all.collect();
+        let mut fleet_rows: BTreeMap<_, _> = fleet_rows.collect();
         if !self.rows.contains_key(&RowKey::Meta) && self.fleet == Fleet::default() {
-            all.clear();
+            fleet_rows.clear();
         }
-        assert_eq!(self.rows, all, "a changed row was not reported");
+        assert_eq!(self.rows, fleet_rows, "a changed row was not reported");
     }
 }
 
 /// A rejection only advances fleet time.
-fn check_refusal(before: &Fleet, after: &Fleet, applied: &Applied) {
+fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
     assert!(after.meta().time_ms >= before.meta().time_ms);
     assert!(after.meta().fence >= before.meta().fence);
     if matches!(applied.outcome, Outcome::Rejected(_)) {
@@ -86,35 +86,37 @@ fn check_refusal(before: &Fleet, after: &Fleet, applied: &Applied) {
 /// Counts the audit records that a system proposal leaves: for quarantines, for rollouts that ended, and for nodes
 /// that failed or returned.
 fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
-    let blocked = |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
+    let is_quarantined =
+        |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
     let quarantines = after.groups(None).filter(|group| {
         let name = &group.name;
-        blocked(after, name) && !blocked(before, name)
+        is_quarantined(after, name) && !is_quarantined(before, name)
     });
     let other_events = match entry.proposal.inner() {
         _ if after.meta().feature_level < crate::fleet::SAFETY_LEVEL => 0,
         Proposal::NoteRollouts(_) => {
             let open = before.open_rollouts();
-            let now = open.filter_map(|open| after.rollout_record(open.id));
-            now.filter(|record| !record.is_open()).count()
+            let records = open.filter_map(|open| after.rollout_record(open.id));
+            records.filter(|record| !record.is_open()).count()
         }
         Proposal::Tick { .. } => {
             let live = before.nodes().filter(|node| node.live);
-            live.filter(|node| !after.node(node.id).expect("kept").live)
+            live.filter(|node| !after.node(node.id).expect("the node exists").live)
                 .count()
         }
-        Proposal::RegisterNode(given) => {
-            let known = before.liveness(given.node);
-            let is_lost = known.is_some_and(|known| known.lost_ms.is_some() && !known.draining);
-            usize::from(is_lost && after.node(given.node) != before.node(given.node))
+        Proposal::RegisterNode(registration) => {
+            let liveness = before.liveness(registration.node);
+            let is_lost =
+                liveness.is_some_and(|liveness| liveness.lost_ms.is_some() && !liveness.draining);
+            usize::from(is_lost && after.node(registration.node) != before.node(registration.node))
         }
         _ => 0,
     };
     quarantines.count() + other_events
 }
 
-/// An operator's entry leaves an audit record exactly if it changes or reads something. Others leave those of
-/// [`events`].
+/// An operator's entry leaves an audit record exactly if it changes or reads something. Other entries leave the
+/// records that [`events`] counts.
 fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
     let records: Vec<_> = applied
         .puts
@@ -129,17 +131,21 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     normalized.audit = before.audit.clone();
     normalized.idempotency = before.idempotency.clone();
     normalized.derived.idempotency_order = before.derived.idempotency_order.clone();
-    let key = entry.origin.idempotency.as_ref().map(|given| &given.key);
+    let key = entry
+        .origin
+        .idempotency
+        .as_ref()
+        .map(|idempotency| &idempotency.key);
     let repeated = key.is_some_and(|key| before.idempotency.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
     // These leave a record without changing the fleet.
-    let notes = match entry.proposal.inner() {
+    let is_note_only = match entry.proposal.inner() {
         Proposal::NoteRead(_) | Proposal::NoteSnapshot(_) | Proposal::NoteVersionRead(_) => true,
         Proposal::SetMemberRole { before, role, .. } => before != role,
         Proposal::TransferLeader { before, to, .. } => to.is_none() || before != to,
         _ => false,
     };
-    let shows = notes && !repeated && !refused;
+    let records_note = is_note_only && !repeated && !refused;
     let by_operator = matches!(entry.proposal, Proposal::ByOperator { .. })
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
@@ -149,7 +155,8 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     } else {
         events(before, after, entry)
     };
-    let expected = usize::from(by_operator && (normalized != *before || shows) || joined) + events;
+    let expected =
+        usize::from(by_operator && (normalized != *before || records_note) || joined) + events;
     assert_eq!(records.len(), expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);
@@ -230,8 +237,10 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
             );
             if delivery.state == DeliveryState::Sent {
                 let (node, epoch, fence) = delivery.sent_by.expect("a sent delivery has a sender");
-                let agent = after.agent_record(delivery.agent).expect("known");
-                let session = after.valid_session(agent).expect("owned");
+                let agent = after
+                    .agent_record(delivery.agent)
+                    .expect("the agent exists");
+                let session = after.valid_session(agent).expect("the agent has an owner");
                 assert_eq!(
                     (node, epoch, fence),
                     (session.node, session.epoch, session.fence)
@@ -275,7 +284,7 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
         let old = before.group(&group.name);
         assert!(old == Some(group) || reported(&group.name));
         if let Some(old) = old.filter(|old| *old != group) {
-            assert!(is_moved(old, group) || group.revision > old.revision);
+            assert!(only_rollout_advanced(old, group) || group.revision > old.revision);
         }
     }
     for group in before.groups(None) {
@@ -289,21 +298,27 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(before.rollout_record(record.id) == Some(record) || reported(record.id));
     }
     for record in after.open_rollouts() {
-        let group = after.group(&record.group).expect("an open rollout has one");
-        let ends = after.target_version(group).map(|version| version.hash);
-        let is_back = record.state == crate::records::RolloutState::RollingBack;
-        assert_eq!(ends == Some(record.to.hash), !is_back, "{record:?}");
+        let group = after
+            .group(&record.group)
+            .expect("an open rollout has a group");
+        let target_hash = after.target_version(group).map(|version| version.hash);
+        let is_rolling_back = record.state == crate::records::RolloutState::RollingBack;
+        assert_eq!(
+            target_hash == Some(record.to.hash),
+            !is_rolling_back,
+            "{record:?}"
+        );
     }
 }
 
 /// Returns `true` if only the rollout advanced, without a change by an operator.
-fn is_moved(old: &crate::records::Group, new: &crate::records::Group) -> bool {
+fn only_rollout_advanced(old: &crate::records::Group, new: &crate::records::Group) -> bool {
     let mut normalized = new.clone();
     normalized.assignment = old.assignment.clone();
     normalized == *old
 }
 
-/// If the update reports a failure, makes it refer to a version on trial.
+/// If the update reports a failure, makes it refer to a version that is being rolled out.
 fn inject_failure(update: &mut AgentUpdate, fleet: &Fleet) {
     let candidate = super::super::first(&fleet.derived.candidates);
     if let (Some((hash, _)), Some(config)) = (candidate, &mut update.config)
@@ -328,10 +343,10 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
         },
         ..
     }) = proposal
-        && let Some(found) = fleet.configurations(None).next()
+        && let Some(existing) = fleet.configurations(None).next()
     {
-        *configuration = Arc::clone(&found.name);
-        *version = version.filter(|number| *number <= found.newest);
+        *configuration = Arc::clone(&existing.name);
+        *version = version.filter(|number| *number <= existing.newest);
     }
     if let Some(open) = fleet.open_rollouts().next() {
         match proposal {
@@ -344,21 +359,21 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
             _ => {}
         }
     }
-    let mut held = fleet
+    let mut quarantined = fleet
         .rollouts()
         .filter(|rollout| !rollout.quarantined.is_empty());
     if let Proposal::LiftQuarantine { name, .. } = proposal
-        && let Some(held) = held.next()
+        && let Some(quarantined) = quarantined.next()
     {
-        *name = Arc::clone(&held.group);
+        *name = Arc::clone(&quarantined.group);
     }
-    let mut going = fleet
+    let mut assigned = fleet
         .groups(None)
         .filter(|group| group.assignment.is_some());
     if let Proposal::RevertGroup { name, .. } = proposal
-        && let Some(going) = going.next()
+        && let Some(assigned) = assigned.next()
     {
-        *name = Arc::clone(&going.name);
+        *name = Arc::clone(&assigned.name);
     }
 }
 
@@ -437,8 +452,8 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::SetLabels(_)
         | Proposal::NoteSnapshot(_) => {}
         Proposal::NoteVersionRead(read) => {
-            if let Some(known) = fleet.configurations(None).next() {
-                (read.configuration, read.version) = (Arc::clone(&known.name), known.newest);
+            if let Some(existing) = fleet.configurations(None).next() {
+                (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
             }
         }
         Proposal::ForgetAgent { agent, fence } => *fence = fence.and(fence_of(*agent)),
@@ -447,8 +462,8 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         }
         Proposal::Retention(_) => {}
         Proposal::CreateVersionAfter { newest, version } => {
-            let known = fleet.configuration(&version.configuration);
-            *newest = known.map_or(0, |known| known.newest);
+            let existing = fleet.configuration(&version.configuration);
+            *newest = existing.map_or(0, |existing| existing.newest);
         }
     }
 }

@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
 use super::generate::entry;
-use super::model::{Checked, aim};
+use super::model::{CheckedLog, aim};
 use super::*;
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
 /// Counts outcomes by kind of proposal, to detect a generator whose entries are all rejected.
-type Seen = Mutex<BTreeMap<&'static str, usize>>;
+type KindCounts = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
@@ -80,19 +80,19 @@ fn kind(proposal: &Proposal) -> &'static str {
     }
 }
 
-fn note(seen: &Seen, recorded: &Seen, entry: &Entry, applied: &Applied) {
+fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, applied: &Applied) {
     let mut puts = applied.puts.iter();
     if puts.any(|put| matches!(put, (RowKey::Audit(_), Some(_)))) {
-        let mut recorded = recorded.lock().expect("whole");
+        let mut recorded = recorded.lock().expect("the lock is not poisoned");
         *recorded.entry(kind(&entry.proposal)).or_default() += 1;
     }
     let marked = matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
     let empty = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !marked;
     let empty = empty || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
     if !empty && !matches!(applied.outcome, Outcome::Rejected(_)) {
-        *seen
+        *effective
             .lock()
-            .expect("whole")
+            .expect("the lock is not poisoned")
             .entry(kind(&entry.proposal))
             .or_default() += 1;
     }
@@ -100,7 +100,7 @@ fn note(seen: &Seen, recorded: &Seen, entry: &Entry, applied: &Applied) {
 
 /// A group of three agents whose second version is being rolled out, or has already failed on one of them. Random
 /// logs rarely reach this state.
-fn changing(failed: bool) -> Vec<Entry> {
+fn rollout_prefix(failed: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
     let node = Proposal::RegisterNode(RegisterNode {
         node: NODE,
@@ -109,7 +109,7 @@ fn changing(failed: bool) -> Vec<Entry> {
         opamp_address: text.clone(),
         admin_address: text.clone(),
     });
-    let claims = (0..3).map(|n| arrive(n, described("a"))).collect();
+    let claims = (0..3).map(|n| claim_described(n, described("a"))).collect();
     let rules = RolloutRules {
         quarantine_failures: 1,
         confirm_timeout_ms: u64::MAX,
@@ -118,21 +118,21 @@ fn changing(failed: bool) -> Vec<Entry> {
     let level = Proposal::SetFeatureLevel {
         level: crate::fleet::FEATURE_LEVEL,
     };
-    let mut all = vec![node, level, batch(NODE, Epoch(1), 1, claims), rules];
+    let mut proposals = vec![node, level, batch(NODE, Epoch(1), 1, claims), rules];
     for n in [1, 2] {
-        all.push(Proposal::StageBody(StageBody {
+        proposals.push(Proposal::StageBody(StageBody {
             hash: hash(n),
             part: 0,
             parts: 1,
             bytes: vec![n].into(),
         }));
-        all.push(Proposal::CreateVersion(CreateVersion {
+        proposals.push(Proposal::CreateVersion(CreateVersion {
             configuration: text.clone(),
             hash: hash(n),
             files: Vec::new(),
             comment: text.clone(),
         }));
-        all.push(Proposal::PutGroup(PutGroup {
+        proposals.push(Proposal::PutGroup(PutGroup {
             name: text.clone(),
             revision: None,
             selector: Some(selector("*")),
@@ -158,9 +158,10 @@ fn changing(failed: bool) -> Vec<Entry> {
             config: Some(config),
             ..AgentUpdate::default()
         };
-        all.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
+        proposals.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
     }
-    all.into_iter()
+    proposals
+        .into_iter()
         .map(|proposal| stamped(0, None, proposal))
         .collect()
 }
@@ -206,21 +207,21 @@ const AUDITED: &[&str] = &[
 
 #[test]
 fn any_log_preserves_the_invariants() {
-    let (seen, recorded) = (Seen::default(), Seen::default());
+    let (effective, recorded) = (KindCounts::default(), KindCounts::default());
     let config = Config {
         cases: 300,
         failure_persistence: None,
         ..Config::default()
     };
     let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
-    // Only these logs are counted. Others may lack a kind by chance.
+    // The seed is fixed, because other random logs may lack a kind of proposal by chance.
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
-    let ran = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
-        let mut checked = Checked::default();
+    let result = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
+        let mut checked = CheckedLog::default();
         if entries.len() % 4 != 0 {
-            for entry in changing(entries.len() % 4 == 1) {
+            for entry in rollout_prefix(entries.len() % 4 == 1) {
                 let applied = checked.apply(&entry);
-                note(&Seen::default(), &recorded, &entry, &applied);
+                count_kind(&KindCounts::default(), &recorded, &entry, &applied);
             }
         }
         for (mut entry, aimed) in entries {
@@ -228,17 +229,17 @@ fn any_log_preserves_the_invariants() {
                 aim(&mut entry, &checked.fleet);
             }
             let applied = checked.apply(&entry);
-            note(&seen, &recorded, &entry, &applied);
+            count_kind(&effective, &recorded, &entry, &applied);
         }
         Ok(())
     });
-    if let Err(error) = ran {
+    if let Err(error) = result {
         panic!("{error}");
     }
-    let seen = seen.into_inner().expect("whole");
-    assert_eq!(seen.len(), 54, "kinds that took effect: {seen:?}");
-    assert!(seen.values().all(|count| *count >= 5), "{seen:?}");
-    let recorded = recorded.into_inner().expect("whole");
+    let effective = effective.into_inner().expect("the lock is not poisoned");
+    assert_eq!(effective.len(), 54, "kinds that took effect: {effective:?}");
+    assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
+    let recorded = recorded.into_inner().expect("the lock is not poisoned");
     let kinds: BTreeSet<_> = recorded.keys().copied().collect();
     assert_eq!(
         kinds,
@@ -252,13 +253,13 @@ proptest! {
 
     /// A copy of the fleet does not change when further entries are applied to the original.
     #[test]
-    fn a_copy_never_changes(entries in prop::collection::vec(entry(), 1..60), at in 0..60_usize) {
+    fn a_copy_never_changes(entries in prop::collection::vec(entry(), 1..60), copy_at in 0..60_usize) {
         let mut log = Log::default();
         let mut copy = None;
-        for (place, mut entry) in entries.into_iter().enumerate() {
+        for (position, mut entry) in entries.into_iter().enumerate() {
             aim(&mut entry, &log.fleet);
             log.entry(entry);
-            if place == at {
+            if position == copy_at {
                 copy = Some((log.fleet.clone(), format!("{:?}", log.fleet)));
             }
         }

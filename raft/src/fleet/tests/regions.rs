@@ -1,6 +1,6 @@
 //! Invitations, regions and their rosters.
 
-use super::model::Checked;
+use super::model::CheckedLog;
 use super::*;
 use crate::fleet::{Restore, SCALE_LEVEL};
 use crate::outcome::{RegionRejection, Rejection};
@@ -43,14 +43,14 @@ fn add(lineage: u128) -> RegionStep {
 
 /// A fleet with lineage 1 whose entries are checked against the model.
 struct Cluster {
-    log: Checked,
+    log: CheckedLog,
     name: &'static str,
     time_ms: u64,
 }
 
 impl Cluster {
     fn new() -> Self {
-        let mut log = Checked::default();
+        let mut log = CheckedLog::default();
         log.apply(&stamped(0, None, Proposal::Initialize { lineage: 1 }));
         Self {
             log,
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn refuses(&mut self, name: &str, step: RegionStep, why: RegionRejection) {
+    fn assert_rejected(&mut self, name: &str, step: RegionStep, why: RegionRejection) {
         assert_eq!(self.change(name, step), Err(why.into()));
     }
 }
@@ -93,30 +93,30 @@ fn an_invitation_works_once_and_only_in_time() {
     for (name, hash) in [("us", 1), ("us", 2), ("ap", 3)] {
         eu.change(name, invite(hash)).unwrap();
     }
-    eu.refuses(
+    eu.assert_rejected(
         "us",
         accept(1, 2, 1),
         RegionRejection::UnknownInvitation("us".into()),
     );
-    eu.refuses("us", accept(2, 1, 1), RegionRejection::OwnCluster);
+    eu.assert_rejected("us", accept(2, 1, 1), RegionRejection::OwnCluster);
     eu.change("us", accept(2, 2, 1)).unwrap();
     eu.change("us", accept(2, 2, 1)).unwrap();
-    eu.refuses("us", accept(2, 3, 1), RegionRejection::InvitationUsed);
-    eu.refuses("us", accept(2, 2, 9), RegionRejection::InvitationUsed);
-    eu.refuses("us", invite(4), RegionRejection::NameTaken("us".into()));
+    eu.assert_rejected("us", accept(2, 3, 1), RegionRejection::InvitationUsed);
+    eu.assert_rejected("us", accept(2, 2, 9), RegionRejection::InvitationUsed);
+    eu.assert_rejected("us", invite(4), RegionRejection::NameTaken("us".into()));
     eu.time_ms = EXPIRES_MS;
-    eu.refuses("ap", accept(3, 3, 1), RegionRejection::InvitationExpired);
+    eu.assert_rejected("ap", accept(3, 3, 1), RegionRejection::InvitationExpired);
 }
 
 #[test]
 fn names_are_unique_and_fixed_while_a_connection_exists() {
     let mut eu = Cluster::new();
-    eu.refuses("eu", invite(1), RegionRejection::SameName("eu".into()));
+    eu.assert_rejected("eu", invite(1), RegionRejection::SameName("eu".into()));
     eu.change("us", add(2)).unwrap();
-    eu.refuses("us", add(3), RegionRejection::NameTaken("us".into()));
-    eu.refuses("ap", add(2), RegionRejection::NameTaken("us".into()));
+    eu.assert_rejected("us", add(3), RegionRejection::NameTaken("us".into()));
+    eu.assert_rejected("ap", add(2), RegionRejection::NameTaken("us".into()));
     eu.name = "other";
-    eu.refuses(
+    eu.assert_rejected(
         "ap",
         add(3),
         RegionRejection::OtherName {
@@ -140,14 +140,14 @@ fn a_name_means_the_same_cluster_in_both_directions() {
     let mut eu = Cluster::new();
     eu.change("us", add(2)).unwrap();
     eu.change("us", invite(1)).unwrap();
-    eu.refuses(
+    eu.assert_rejected(
         "us",
         accept(1, 3, 1),
         RegionRejection::NameTaken("us".into()),
     );
     eu.change("us", accept(1, 2, 1)).unwrap();
     eu.change("us", RegionStep::Remove).unwrap();
-    eu.refuses("us", add(3), RegionRejection::NameTaken("us".into()));
+    eu.assert_rejected("us", add(3), RegionRejection::NameTaken("us".into()));
 }
 
 #[test]

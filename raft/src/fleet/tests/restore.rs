@@ -19,7 +19,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
     let rows = fleet
         .row_keys()
         .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    let loaded = Fleet::load(rows).expect("rows of a fleet");
+    let loaded = Fleet::load(rows).expect("the rows can be loaded");
     assert_eq!(loaded, fleet, "the indices match the rows");
     (fleet, applied)
 }

@@ -18,10 +18,14 @@ fn removed(outcome: &Outcome) -> (u32, bool) {
 
 impl Log {
     fn leave(&mut self, n: u64) {
-        let session = self.fleet.agent_record(uid(n)).expect("known").session;
+        let session = self
+            .fleet
+            .agent_record(uid(n))
+            .expect("the agent exists")
+            .session;
         let release = SessionOp::Release {
             uid: uid(n),
-            fence: session.expect("owned").fence,
+            fence: session.expect("the agent has an owner").fence,
             reason: ReleaseReason::Lost,
             last_sequence: Some(4),
         };
@@ -37,15 +41,15 @@ impl Log {
 
     /// Proposes the same removal until nothing remains, and returns how much was removed. Checks the row limit of
     /// each entry.
-    fn retain(&mut self, retention: Retention) -> u32 {
-        let mut all = 0;
+    fn run_retention(&mut self, retention: Retention) -> u32 {
+        let mut total = 0;
         loop {
             let applied = self.apply(Proposal::Retention(retention.clone()));
             assert!(applied.dirty.len() + applied.puts.len() <= ROWS_MAX);
             let (count, more) = removed(&applied.outcome);
-            all += count;
+            total += count;
             if !more {
-                return all;
+                return total;
             }
         }
     }
@@ -72,7 +76,11 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     assert_eq!(log.fleet.agent_record(uid(1)), None);
     let forgotten = DeliveryState::Failed(DeliveryError::AgentForgotten);
     assert_eq!(log.state(dispatch, 1), Some(forgotten));
-    let done = log.fleet.dispatch(dispatch).expect("kept").state;
+    let done = log
+        .fleet
+        .dispatch(dispatch)
+        .expect("the dispatch is kept")
+        .state;
     assert!(matches!(done, DispatchState::Done { .. }));
     assert_eq!(log.state(sent, 1), Some(DeliveryState::Sent));
     assert!(
@@ -166,25 +174,25 @@ fn agents_are_removed_by_fleet_time() {
     for n in 1..=3 {
         log.leave(n);
     }
-    let all = [1, 2, 3, 4, 9];
-    let left = |log: &Log| -> Vec<u64> {
-        let known = |n: &u64| log.fleet.agent_record(uid(*n)).is_some();
-        all.into_iter().filter(known).collect()
+    let agents = [1, 2, 3, 4, 9];
+    let remaining = |log: &Log| -> Vec<u64> {
+        let exists = |n: &u64| log.fleet.agent_record(uid(*n)).is_some();
+        agents.into_iter().filter(exists).collect()
     };
     log.time_ms = DAY_MS + 999;
-    assert_eq!(log.retain(forget_agents(&all)), 0);
+    assert_eq!(log.run_retention(forget_agents(&agents)), 0);
     log.time_ms += 1;
-    assert_eq!(log.retain(forget_agents(&all)), 1);
+    assert_eq!(log.run_retention(forget_agents(&agents)), 1);
     assert_eq!(
-        left(&log),
+        remaining(&log),
         [2, 3, 4],
         "it had neither a label nor a configuration"
     );
     log.time_ms = 7 * DAY_MS + 999;
-    assert_eq!(log.retain(forget_agents(&all)), 0);
+    assert_eq!(log.run_retention(forget_agents(&agents)), 0);
     log.time_ms += 1;
-    assert_eq!(log.retain(forget_agents(&all)), 2);
-    assert_eq!(left(&log), [4], "it is connected");
+    assert_eq!(log.run_retention(forget_agents(&agents)), 2);
+    assert_eq!(remaining(&log), [4], "it is connected");
     let many = Proposal::Retention(forget_agents(&vec![1; AGENTS_STEP + 1]));
     assert!(matches!(
         log.outcome(many),
@@ -198,9 +206,9 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     log.agent(1, "prod");
     log.time_ms = DAY_MS;
     log.register(NODE);
-    assert_eq!(log.retain(forget_agents(&[1])), 0);
-    let record = log.fleet.agent_record(uid(1)).expect("known");
-    let released = record.released.expect("noted");
+    assert_eq!(log.run_retention(forget_agents(&[1])), 0);
+    let record = log.fleet.agent_record(uid(1)).expect("the agent exists");
+    let released = record.released.expect("the release is recorded");
     assert_eq!(
         (released.reason, released.at_ms),
         (ReleaseReason::OwnerDied, DAY_MS)
@@ -208,12 +216,12 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     assert_eq!(record.session, None);
     log.time_ms = 2 * DAY_MS - 1;
     assert_eq!(
-        log.retain(forget_agents(&[1])),
+        log.run_retention(forget_agents(&[1])),
         0,
         "it is marked as disconnected once"
     );
     log.time_ms += 1;
-    assert_eq!(log.retain(forget_agents(&[1])), 1);
+    assert_eq!(log.run_retention(forget_agents(&[1])), 1);
 }
 
 /// Creates a version whose body has many parts.
@@ -253,7 +261,10 @@ fn old_unused_versions_are_removed_with_their_bodies() {
     };
     log.group("all", 0, "*", assign);
     let numbers = |log: &Log| -> Vec<u32> {
-        let edge = log.fleet.configuration("edge").expect("made");
+        let edge = log
+            .fleet
+            .configuration("edge")
+            .expect("the configuration exists");
         edge.versions.iter().map(|version| version.number).collect()
     };
     let bodies = log
@@ -261,11 +272,11 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         .row_keys()
         .filter(|key| matches!(key, RowKey::BodyMeta(_)))
         .count();
-    assert_eq!(bodies, 80, "one is shared");
+    assert_eq!(bodies, 80, "one body is shared");
     let trim = || Retention::TrimVersions {
         configuration: "edge".into(),
     };
-    assert_eq!(log.retain(trim()), 29);
+    assert_eq!(log.run_retention(trim()), 29);
     let kept: Vec<u32> = [5].into_iter().chain(31..=80).collect();
     assert_eq!((numbers(&log), kept.len()), (kept, VERSIONS_KEPT + 1));
     let body = |log: &Log, n: u8| {
@@ -279,9 +290,9 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         (body(&log, 0), body(&log, 2), body(&log, 4)),
         (None, Some(1), Some(1))
     );
-    assert_eq!(log.retain(trim()), 0);
+    assert_eq!(log.run_retention(trim()), 0);
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("in memory");
+        let row = log.fleet.row(&key).expect("the row is in memory");
         (key, row)
     });
     assert!(
@@ -307,7 +318,12 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         log.agent(n, "prod");
     }
     let large = log.dispatch(Target::Selector(selector("*")));
-    let cursor_of = |log: &Log| match log.fleet.dispatch(large).expect("made").state {
+    let cursor_of = |log: &Log| match log
+        .fleet
+        .dispatch(large)
+        .expect("the dispatch exists")
+        .state
+    {
         DispatchState::Expanding { cursor } => Some(cursor),
         _ => None,
     };
@@ -325,10 +341,10 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         dispatches: vec![large, open, DispatchId(99)],
     };
     log.time_ms = 5_000 + DISPATCH_KEPT_MS - 1;
-    assert_eq!(log.retain(retire()), 0);
+    assert_eq!(log.run_retention(retire()), 0);
     assert_eq!(log.fleet.deliveries(large, None).count(), 900);
     log.time_ms += 1;
-    assert_eq!(log.retain(retire()), 1);
+    assert_eq!(log.run_retention(retire()), 1);
     let left: Vec<_> = log
         .fleet
         .dispatches(None)
@@ -349,9 +365,9 @@ fn idempotency_keys_are_removed_after_a_day() {
         log.entry(entry(n, n));
     }
     log.time_ms = KEY_KEPT_MS + 1_100;
-    assert_eq!(log.retain(Retention::ExpireKeys), 1_101);
+    assert_eq!(log.run_retention(Retention::ExpireKeys), 1_101);
     assert_eq!(log.fleet.oldest_key_ms(), Some(1_101));
-    assert_eq!(log.retain(Retention::ExpireKeys), 0);
+    assert_eq!(log.run_retention(Retention::ExpireKeys), 0);
 }
 
 #[test]
@@ -375,7 +391,7 @@ fn unused_bodies_are_removed() {
         parts: 1,
         bytes: vec![1].into(),
     }));
-    assert_eq!(log.retain(Retention::DropStaged { until_index }), 20);
+    assert_eq!(log.run_retention(Retention::DropStaged { until_index }), 20);
     assert!(log.fleet.body(&hash(0)).is_none() && log.fleet.body(&hash(19)).is_none());
     assert!(log.fleet.body(&hash(100)).is_some() && log.fleet.body(&hash(101)).is_some());
     assert!(log.fleet.oldest_staged_index() > Some(until_index));

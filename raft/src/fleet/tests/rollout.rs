@@ -69,13 +69,13 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
 }
 
 fn group(log: &Log) -> &Group {
-    log.fleet.group("g").expect("made")
+    log.fleet.group("g").expect("the group exists")
 }
 
 /// The desired versions of the four agents.
 pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
     [1, 2, 3, 4].map(|n| {
-        let record = log.fleet.agent_record(uid(n)).expect("known");
+        let record = log.fleet.agent_record(uid(n)).expect("the agent exists");
         let desired = log.fleet.desired(record);
         desired.version.map(|version| version.version)
     })
@@ -84,7 +84,7 @@ pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
 pub(super) fn step(log: &Log, to: RolloutMove) -> Proposal {
     Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log.fleet.rollout("g").expect("there").revision,
+        seen: log.fleet.rollout("g").expect("the rollout exists").revision,
         to,
     })
 }
@@ -102,7 +102,7 @@ pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
 }
 
 fn quarantined_versions(log: &Log) -> Vec<u32> {
-    let rollout = log.fleet.rollout("g").expect("there");
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
     let quarantined = rollout.quarantined.iter();
     quarantined
         .map(|quarantined| quarantined.version.version)
@@ -180,7 +180,7 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     assert_eq!(
         log.outcome(revert()),
         Outcome::Group {
-            group: log.fleet.group("g").expect("made").clone(),
+            group: log.fleet.group("g").expect("the group exists").clone(),
             created: false
         }
     );
@@ -283,7 +283,7 @@ fn a_change_of_members_restarts_the_rollout() {
         log.fleet
             .running_rollouts()
             .next()
-            .expect("under way")
+            .expect("a rollout is running")
             .2
             .size,
         0

@@ -25,7 +25,7 @@ fn settled_with_records() -> Log {
 
 fn newest(log: &Log) -> RolloutRecord {
     let mut records = log.fleet.rollout_records(None);
-    (**records.next().expect("one")).clone()
+    (**records.next().expect("a rollout record exists")).clone()
 }
 
 fn states(log: &Log) -> Vec<RolloutState> {
@@ -206,8 +206,8 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     assert_eq!(newest(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    let rollout = log.fleet.rollout("g").expect("there");
-    let candidate = rollout.candidate.as_ref().expect("open");
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let candidate = rollout.candidate.as_ref().expect("a candidate exists");
     assert!(candidate.failed.is_empty(), "failures count from zero");
     apply_step(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
@@ -240,7 +240,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
     log.outcome(revert());
     let back = newest(&log);
     assert_eq!((back.to.version, back.state), (1, RolloutState::Running));
-    assert_eq!(states(&log).len(), 2, "the other one had ended");
+    assert_eq!(states(&log).len(), 2, "the first rollout had ended");
 }
 
 #[test]

@@ -56,10 +56,10 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
         rows.insert(RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
     }
     rows.insert(RowKey::Meta, Row::Meta(Arc::new(FleetMeta::default())));
-    Fleet::load(rows.into_iter()).expect("whole")
+    Fleet::load(rows.into_iter()).expect("the rows can be loaded")
 }
 
-fn found(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<InstanceUid> {
+fn search_all(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<InstanceUid> {
     let search = fleet.search(Some(selector));
     let (mut found, mut after) = (Vec::new(), None);
     loop {
@@ -87,12 +87,12 @@ proptest! {
         let fleet = fleet(agents);
         for text in SELECTORS {
             let selector = selector(text);
-            let walked: Vec<InstanceUid> = fleet
+            let scanned: Vec<InstanceUid> = fleet
                 .agents(None)
                 .filter(|record| selector.matches(record))
                 .map(|record| record.uid)
                 .collect();
-            prop_assert_eq!(found(&fleet, &selector, scan_limit), walked, "{}", text);
+            prop_assert_eq!(search_all(&fleet, &selector, scan_limit), scanned, "{}", text);
         }
     }
 }

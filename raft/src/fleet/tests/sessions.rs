@@ -29,7 +29,7 @@ fn each_registration_starts_an_epoch_and_fences_the_previous_one() {
     };
     let late = log.outcome(Proposal::MarkDeliveries(marks));
     assert_eq!(late, Outcome::Rejected(Rejection::Fenced(first)));
-    let orphan = log.fleet.agent_record(uid(1)).expect("known");
+    let orphan = log.fleet.agent_record(uid(1)).expect("the agent exists");
     assert!(
         !log.fleet.session_valid(orphan),
         "the epoch of its owner has ended"
@@ -58,7 +58,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     let epoch = log.register(other);
     let stale = Some(Fence(fence.0 - 1));
     for expect in [None, stale, Some(Fence(fence.0 + 1))] {
-        let number = log.fleet.node(other).expect("known").batch + 1;
+        let number = log.fleet.node(other).expect("the node exists").batch + 1;
         let outcome = log.outcome(batch(other, epoch, number, vec![claim(1, expect)]));
         let Outcome::Batch(outcomes) = outcome else {
             panic!("{outcome:?}");
@@ -79,7 +79,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     };
     let outcomes = log.batch(vec![report(1, update), release(1, fence)]);
     assert_eq!(outcomes, [OpOutcome::NotOwner, OpOutcome::NotOwner]);
-    let agent = log.fleet.agent_record(uid(1)).expect("known");
+    let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
     assert_eq!(agent.session.map(|session| session.node), Some(other));
     assert_eq!(agent.capabilities, 0);
 }
@@ -154,7 +154,11 @@ fn reports_replace_only_the_fields_that_they_contain() {
     log.batch(vec![report(1, unhealthy("a"))]);
     log.time_ms = 9_000;
     log.batch(vec![report(1, unhealthy("b"))]);
-    let agent = log.fleet.agent_record(uid(1)).expect("known").clone();
+    let agent = log
+        .fleet
+        .agent_record(uid(1))
+        .expect("the agent exists")
+        .clone();
     let health = agent.health.clone().expect("reported");
     assert_eq!((&*health.last_error, health.since_ms), ("b", 1_005_000));
     assert_eq!(
@@ -189,7 +193,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_version_is_applied() {
         log.batch(vec![report(1, update)]);
         log.fleet
             .agent_record(uid(1))
-            .expect("known")
+            .expect("the agent exists")
             .config
             .clone()
     };
@@ -218,14 +222,14 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
         value: "v".repeat(100).into(),
         scalar: true,
     };
-    let wide = AgentUpdate {
+    let many_labels = AgentUpdate {
         description: Some(Arc::new(Description {
             labels: (0..80).map(label).collect(),
             ..named()
         })),
         ..AgentUpdate::default()
     };
-    let outcomes = log.batch(vec![report(1, large), report(1, wide)]);
+    let outcomes = log.batch(vec![report(1, large), report(1, many_labels)]);
     assert_eq!(outcomes, [OpOutcome::TooLarge, OpOutcome::TooLarge]);
     assert_eq!(log.fleet.agent_record(uid(1)), before.as_ref());
 }
@@ -253,22 +257,27 @@ fn an_agent_is_visible_once_it_has_a_description() {
     assert!(matches!(restart, Outcome::Rejected(_)), "{restart:?}");
     log.batch(vec![report(1, described("prod"))]);
     assert!(is_visible(&log, 1));
-    log.batch(vec![arrive(2, described("prod"))]);
+    log.batch(vec![claim_described(2, described("prod"))]);
     assert!(is_visible(&log, 2));
     assert_eq!(
         (log.fleet.agents_len(), log.fleet.agent_records_len()),
         (2, 2)
     );
     // A delayed claim does not overwrite newer data.
-    log.batch(vec![arrive(2, described("dev"))]);
-    let labels = &log.fleet.agent(uid(2)).expect("known").description.labels;
+    log.batch(vec![claim_described(2, described("dev"))]);
+    let labels = &log
+        .fleet
+        .agent(uid(2))
+        .expect("the agent exists")
+        .description
+        .labels;
     assert_eq!(&*labels[0].value, "prod");
     // If the first report is too large, the session is granted, and the description follows later.
     let large = AgentUpdate {
         components_hash: Some(vec![1; 65]),
         ..described("prod")
     };
-    let granted = log.batch(vec![arrive(3, large)]);
+    let granted = log.batch(vec![claim_described(3, large)]);
     assert!(matches!(granted[..], [OpOutcome::Granted { .. }]));
     assert!(!is_visible(&log, 3));
 }

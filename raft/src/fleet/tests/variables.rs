@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::model::Checked;
+use super::model::CheckedLog;
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::VARIABLES_BYTES_MAX;
@@ -59,7 +59,7 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
 }
 
 /// A fleet with one node, one agent and two versions. A single failure quarantines a version.
-fn prepared() -> Checked {
+fn prepared() -> CheckedLog {
     let text: Arc<str> = "edge".into();
     let rules = RolloutRules {
         quarantine_failures: 1,
@@ -77,7 +77,7 @@ fn prepared() -> Checked {
             level: FEATURE_LEVEL,
         },
         Proposal::PutRolloutRules { rules },
-        batch(NODE, Epoch(1), 1, vec![arrive(0, described("a"))]),
+        batch(NODE, Epoch(1), 1, vec![claim_described(0, described("a"))]),
     ];
     for hash in [1, 2].map(hash) {
         let bytes = vec![1].into();
@@ -94,7 +94,7 @@ fn prepared() -> Checked {
             comment: text.clone(),
         }));
     }
-    let mut checked = Checked::default();
+    let mut checked = CheckedLog::default();
     for proposal in proposals {
         checked.apply(&stamped(0, None, proposal));
     }

@@ -6,8 +6,9 @@ use crate::fleet::limits::FAILURES_MAX;
 use crate::proposal::{MoveRollout, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutRules};
 
-/// Agents 1 to 4 have `env=prod` from the token `prod`, if it has labels. All others only report it.
-fn fleet(has_labels: bool, chosen: &str) -> Log {
+/// Enrolls agents 1 to 4 with the token `prod`, which gives them `env=prod` if `has_labels` is set. Agents of other
+/// tokens only report that label.
+fn fleet(has_labels: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
@@ -38,7 +39,7 @@ fn fleet(has_labels: bool, chosen: &str) -> Log {
         let put = log.outcome(Proposal::PutGroup(PutGroup {
             name: "g".into(),
             revision: None,
-            selector: Some(selector(chosen)),
+            selector: Some(selector(selector_text)),
             priority: None,
             assign: Assign::Version {
                 configuration: "edge".into(),
@@ -84,12 +85,12 @@ fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
         enroll_agent(log, n, "other");
     }
     let guests: Vec<_> = guests.map(uid).collect();
-    for some in guests.chunks(200) {
+    for chunk in guests.chunks(200) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: "g".into(),
-            seen: log.fleet.rollout("g").expect("there").revision,
+            seen: log.fleet.rollout("g").expect("the rollout exists").revision,
             to: RolloutMove::Count {
-                unhealthy: some.to_vec(),
+                unhealthy: chunk.to_vec(),
                 members,
             },
         });
@@ -98,7 +99,7 @@ fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
 }
 
 fn is_quarantined(log: &Log) -> bool {
-    let rollout = log.fleet.rollout("g").expect("there");
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
     !rollout.quarantined.is_empty()
 }
 
@@ -121,18 +122,18 @@ fn guests_of_one_token_have_one_vote() {
 
 #[test]
 fn all_failures_count_if_no_token_puts_agents_into_the_group() {
-    for (has_labels, chosen) in [
+    for (has_labels, selector_text) in [
         (false, "env=prod"),
         (true, "*"),
         (true, "reported.env=prod"),
     ] {
-        let mut log = fleet(has_labels, chosen);
+        let mut log = fleet(has_labels, selector_text);
         for n in 10..13 {
             assert!(!is_quarantined(&log));
             enroll_agent(&mut log, n, "other");
             fail(&mut log, n);
         }
-        assert!(is_quarantined(&log), "{has_labels} {chosen}");
+        assert!(is_quarantined(&log), "{has_labels} {selector_text}");
     }
 }
 
@@ -140,16 +141,16 @@ fn all_failures_count_if_no_token_puts_agents_into_the_group() {
 fn failures_of_guests_leave_space_for_members() {
     let mut log = fleet(true, "env=prod");
     report_unhealthy(&mut log, FAILURES_MAX as u64, 1_004);
-    let noted = |log: &Log| {
-        let rollout = log.fleet.rollout("g").expect("there");
+    let failure_count = |log: &Log| {
+        let rollout = log.fleet.rollout("g").expect("the rollout exists");
         rollout
             .candidate
             .as_ref()
             .map(|candidate| candidate.failed.len())
     };
-    assert_eq!(noted(&log), Some(FAILURES_MAX / 2));
+    assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2));
     fail(&mut log, 1);
-    assert_eq!(noted(&log), Some(FAILURES_MAX / 2 + 1));
+    assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2 + 1));
     fail(&mut log, 2);
     assert!(is_quarantined(&log));
 }
@@ -172,7 +173,7 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
     let mut log = fleet(false, "env=prod");
     let settle = Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log.fleet.rollout("g").expect("there").revision,
+        seen: log.fleet.rollout("g").expect("the rollout exists").revision,
         to: RolloutMove::Settle,
     });
     assert_eq!(log.outcome(settle), Outcome::Done);
@@ -189,7 +190,14 @@ fn agents_that_recover_no_longer_count_as_failed() {
         report_status(&mut log, n, ConfigStatus::Applied);
     }
     assert!(!is_quarantined(&log));
-    assert_eq!(log.fleet.open_rollout("g").expect("open").counts.failed, 1);
+    assert_eq!(
+        log.fleet
+            .open_rollout("g")
+            .expect("the rollout is open")
+            .counts
+            .failed,
+        1
+    );
     fail(&mut log, 2);
     fail(&mut log, 3);
     assert!(is_quarantined(&log), "a new failure counts again");
@@ -202,5 +210,12 @@ fn an_agent_that_keeps_failing_and_recovering_ends_up_failed() {
         fail(&mut log, 1);
         report_status(&mut log, 1, ConfigStatus::Applied);
     }
-    assert_eq!(log.fleet.open_rollout("g").expect("open").counts.failed, 1);
+    assert_eq!(
+        log.fleet
+            .open_rollout("g")
+            .expect("the rollout is open")
+            .counts
+            .failed,
+        1
+    );
 }

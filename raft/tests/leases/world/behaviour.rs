@@ -1,16 +1,18 @@
-//! The behaviour of a node: it renews its lease, claims unowned objects, writes, and releases objects.
+//! The behaviour of a node: it renews its lease, claims unowned resources, writes, and releases resources.
 
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::proposal::{Proposal, RegisterNode, SessionOp};
 use ampora_raft::records::{ReleaseReason, Transport};
 
-use super::{AGENTS, DisabledRule, HEALED_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid};
-use crate::leader::{Waiter, id};
+use super::{
+    AGENTS, DisabledRule, FAULTS_END_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid,
+};
+use crate::leader::{Waiter, node_id};
 use crate::nodes::Resource;
 
 impl World {
     /// Runs one step of a node that is not suspended.
-    pub(super) fn live(&mut self, node_index: usize) {
+    pub(super) fn step_node(&mut self, node_index: usize) {
         let node = &self.nodes[node_index];
         if !node.is_awake(self.now) {
             return;
@@ -21,17 +23,17 @@ impl World {
         };
         let boot_ms = node.clocks.boot_ms();
         if boot_ms >= node.next_renewal_ms {
-            let sent = node.sent(self.disabled_rule);
+            let sent = node.start_renewal(self.disabled_rule);
             self.nodes[node_index].next_renewal_ms = boot_ms + TTL_MS / 4;
             self.send(node_index, Message::Renew(node_index, epoch, sent));
         }
         if self.nodes[node_index].may_act(self.disabled_rule) {
-            if boot_ms >= self.nodes[node_index].next_try_ms {
-                self.nodes[node_index].next_try_ms = boot_ms + 1_000;
+            if boot_ms >= self.nodes[node_index].next_claim_ms {
+                self.nodes[node_index].next_claim_ms = boot_ms + 1_000;
                 self.release_forgotten(node_index, epoch);
                 self.claim_unowned(node_index, epoch);
             }
-            self.act(node_index, epoch);
+            self.write_or_release(node_index, epoch);
         }
     }
 
@@ -41,7 +43,7 @@ impl World {
         }
         self.nodes[node_index].registering_until = self.now + 3_000;
         let register = Proposal::RegisterNode(RegisterNode {
-            node: id(node_index),
+            node: node_id(node_index),
             name: self.nodes[node_index].registration_count.to_string().into(),
             version: "1".into(),
             opamp_address: "".into(),
@@ -53,35 +55,35 @@ impl World {
         );
     }
 
-    /// Releases objects that the node owns according to the log, but not according to itself. A response or a release
-    /// was lost.
+    /// Releases resources that the log assigns to the node, but that the node does not consider its own. This happens
+    /// when a response or a release is lost.
     fn release_forgotten(&mut self, node_index: usize, epoch: Epoch) {
-        let mine = (id(node_index), epoch);
+        let owner = (node_id(node_index), epoch);
         let agents = (1..=AGENTS).filter_map(|n| {
             let session = self.fleet.agent_record(uid(n))?.session?;
-            let own = (session.node, session.epoch) == mine;
-            own.then_some((Resource::Agent(n), session.fence))
+            let is_owner = (session.node, session.epoch) == owner;
+            is_owner.then_some((Resource::Agent(n), session.fence))
         });
         let leases = LEASES.into_iter().filter_map(|name| {
             let lease = self.fleet.lease(name)?;
-            let own = (lease.node, lease.epoch) == mine;
-            own.then_some((Resource::Lease(name), lease.fence))
+            let is_owner = (lease.node, lease.epoch) == owner;
+            is_owner.then_some((Resource::Lease(name), lease.fence))
         });
-        let all: Vec<_> = agents.chain(leases).collect();
-        for (resource, fence) in all {
+        let assigned: Vec<_> = agents.chain(leases).collect();
+        for (resource, fence) in assigned {
             if !self.nodes[node_index].owns.contains_key(&resource) {
                 self.release(node_index, epoch, resource, fence);
             }
         }
     }
 
-    /// Claims objects that appear to have no owner.
+    /// Claims resources that appear to have no owner.
     fn claim_unowned(&mut self, node_index: usize, epoch: Epoch) {
-        let free = (1..=AGENTS).filter(|n| {
+        let unowned = (1..=AGENTS).filter(|n| {
             let agent = self.fleet.agent_record(uid(*n));
             agent.is_none_or(|agent| !self.fleet.session_valid(agent))
         });
-        let claims = free.map(|n| SessionOp::Claim {
+        let claims = unowned.map(|n| SessionOp::Claim {
             uid: uid(n),
             expect: None,
             transport: Transport::WebSocket,
@@ -97,7 +99,7 @@ impl World {
         {
             let acquire = Proposal::AcquireLease {
                 name: name.into(),
-                node: id(node_index),
+                node: node_id(node_index),
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
             };
@@ -108,15 +110,15 @@ impl World {
         }
     }
 
-    /// Writes to an object that the node owns, or releases one. The write may be delayed.
-    fn act(&mut self, node_index: usize, epoch: Epoch) {
+    /// Randomly releases resources of the node, and writes under its named leases. A write may be delayed.
+    fn write_or_release(&mut self, node_index: usize, epoch: Epoch) {
         let owns: Vec<_> = self.nodes[node_index]
             .owns
             .iter()
             .map(|(k, v)| (*k, *v))
             .collect();
         for (resource, fence) in owns {
-            if self.now < HEALED_MS && self.rng.chance(2_000) {
+            if self.now < FAULTS_END_MS && self.rng.chance(2_000) {
                 self.release(node_index, epoch, resource, fence);
                 continue;
             }
@@ -132,7 +134,7 @@ impl World {
                 } else {
                     note.under_lease(name.into(), fence)
                 };
-                self.post(
+                self.schedule_message(
                     delay_ms,
                     Message::Propose(note, Waiter::Write(name, fence.0)),
                 );
@@ -142,7 +144,7 @@ impl World {
 
     fn release(&mut self, node_index: usize, epoch: Epoch, resource: Resource, fence: Fence) {
         self.nodes[node_index].owns.remove(&resource);
-        self.given_up.insert((resource, fence));
+        self.released.insert((resource, fence));
         match resource {
             Resource::Agent(n) => {
                 let release = SessionOp::Release {

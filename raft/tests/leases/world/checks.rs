@@ -5,49 +5,52 @@ use std::collections::BTreeSet;
 use ampora_raft::fleet::Fleet;
 
 use super::{AGENTS, LEASES, Resource, Violation, World};
-use crate::leader::id;
+use crate::leader::node_id;
 
-/// Each new leader rounds its start time down by less than a millisecond.
+/// The tolerance of I6. Each new leader rounds its start time down by less than a millisecond.
 const ROUNDING_US: i64 = 100_000;
 
 impl World {
-    /// I1.
+    /// Checks I1: at most one node acts as the owner of each resource.
     pub(super) fn check_owners(&mut self) {
         let mut acted_for = BTreeSet::new();
-        let mut twice = 0;
+        let mut duplicates = 0;
         for node in &self.nodes {
             if node.is_awake(self.now) && node.may_act(self.disabled_rule) {
                 let owns = node.owns.keys();
-                twice += owns
+                duplicates += owns
                     .filter(|resource| !acted_for.insert(**resource))
                     .count();
             }
         }
-        for _ in 0..twice {
-            self.record_violation(Violation::TwoAct);
+        for _ in 0..duplicates {
+            self.record_violation(Violation::TwoOwners);
         }
     }
 
-    /// I3: a replica that applies the log later, or is loaded from rows in between, is identical.
+    /// Checks I3: a replica that applies the log later, or is loaded from rows in between, is identical.
     pub(super) fn compare_replicas(&mut self) {
-        for (index, entry) in self.behind.drain(..) {
+        for (index, entry) in self.replica_backlog.drain(..) {
             self.replica.apply(index, &entry);
         }
         if self.rng.chance(300_000) {
             let fleet = &self.replica;
             let rows = fleet.row_keys();
             let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-            self.replica = Fleet::load(rows).expect("rows of a fleet");
+            self.replica = Fleet::load(rows).expect("the rows can be loaded");
         }
         if self.replica.digest_now() != self.fleet.digest_now() {
             self.record_violation(Violation::ReplicasDiffer);
         }
     }
 
-    /// I4, measured with the clock of the holder.
+    /// Checks I4: no node is marked dead while its lease is valid by its own clock.
     pub(super) fn check_deaths(&mut self, before: &Fleet) {
         for node_index in 0..self.nodes.len() {
-            let (old, new) = (before.node(id(node_index)), self.fleet.node(id(node_index)));
+            let (old, new) = (
+                before.node(node_id(node_index)),
+                self.fleet.node(node_id(node_index)),
+            );
             let (Some(old), Some(new)) = (old, new) else {
                 continue;
             };
@@ -58,18 +61,18 @@ impl World {
         }
     }
 
-    /// I6.
+    /// Checks I6: fleet time neither decreases nor runs faster than the fastest clock.
     pub(super) fn check_time(&mut self, before: &Fleet, stamped_at: u64) {
         let (old, new) = (before.meta().time_ms, self.fleet.meta().time_ms);
         let fastest_us = stamped_at * (1_000_000 + self.drift_ppm) / 1_000;
-        let slack_us = (new * 1_000).cast_signed() - fastest_us.cast_signed();
-        if new < old || slack_us > self.slack_us.saturating_add(ROUNDING_US) {
-            self.record_violation(Violation::TimeRuns);
+        let time_offset_us = (new * 1_000).cast_signed() - fastest_us.cast_signed();
+        if new < old || time_offset_us > self.min_time_offset_us.saturating_add(ROUNDING_US) {
+            self.record_violation(Violation::InvalidFleetTime);
         }
-        self.slack_us = self.slack_us.min(slack_us);
+        self.min_time_offset_us = self.min_time_offset_us.min(time_offset_us);
     }
 
-    /// I5.
+    /// Checks I5: every node is live and every resource has an owner.
     pub(super) fn check_healed(&mut self) {
         let acting = self
             .nodes
@@ -77,9 +80,13 @@ impl World {
             .filter(|node| node.may_act(self.disabled_rule));
         let owned: BTreeSet<_> = acting.flat_map(|node| node.owns.keys().copied()).collect();
         let agents = (1..=AGENTS).map(Resource::Agent);
-        let all = agents.chain(LEASES.map(Resource::Lease));
-        let live = self.fleet.nodes().filter(|node| node.live).count();
-        if live != self.nodes.len() || all.into_iter().any(|resource| !owned.contains(&resource)) {
+        let resources = agents.chain(LEASES.map(Resource::Lease));
+        let live_count = self.fleet.nodes().filter(|node| node.live).count();
+        if live_count != self.nodes.len()
+            || resources
+                .into_iter()
+                .any(|resource| !owned.contains(&resource))
+        {
             self.record_violation(Violation::NotHealed);
         }
     }

@@ -39,10 +39,12 @@ impl TestApp {
 }
 
 fn sequence_numbers(page: &Value) -> Vec<u64> {
-    let items = page["items"].as_array().expect("items");
+    let items = page["items"]
+        .as_array()
+        .expect("`items` should be an array");
     items
         .iter()
-        .map(|item| item["seq"].as_u64().expect("a number"))
+        .map(|item| item["seq"].as_u64().expect("the value should be a number"))
         .collect()
 }
 
@@ -106,7 +108,7 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
     // A token is bound to the agent and the filters.
     let next = app.past("limit=1").await["continue"]
         .as_str()
-        .expect("a next page")
+        .expect("there should be a next page")
         .to_owned();
     for path in [
         format!("/agents/{GONE}/history?kind=health&continue={next}"),

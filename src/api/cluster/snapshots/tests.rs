@@ -28,9 +28,9 @@ async fn get(app: &TestApp, id: &Value) -> TestResponse {
 
 fn rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
     assert_eq!(response.status, 200);
-    let mut reader = Reader::open(&*response.body).expect("a backup");
+    let mut reader = Reader::open(&*response.body).expect("the backup should open");
     let mut rows = Vec::new();
-    while let Some(chunk) = reader.rows().expect("a complete backup") {
+    while let Some(chunk) = reader.rows().expect("the backup should be complete") {
         rows.extend(chunk);
     }
     rows
@@ -42,28 +42,28 @@ async fn snapshot_excludes_later_changes() {
     app.version("edge", "a: 1\n").await;
     app.agent(1, &[("env", "prod")]);
     let taken = post(&app).send().await;
-    let shown = taken.ok(201);
+    let snapshot = taken.ok(201);
     assert_eq!(
         taken.header("location"),
         format!(
             "/api/v1/cluster/snapshots/{}",
-            shown["id"].as_str().unwrap()
+            snapshot["id"].as_str().unwrap()
         )
     );
-    assert_eq!(shown["lineage"], format!("{:032x}", 0xa1));
+    assert_eq!(snapshot["lineage"], format!("{:032x}", 0xa1));
     assert_eq!(
-        (&shown["state"], &shown["agents"]),
+        (&snapshot["state"], &snapshot["agents"]),
         (&json!("ready"), &json!(1))
     );
     app.agent(2, &[]);
     app.version("edge", "a: 2\n").await;
-    let read = get(&app, &shown["id"]).await;
+    let read = get(&app, &snapshot["id"]).await;
     assert_eq!(read.header("content-type"), "application/octet-stream");
     let header = Reader::open(&*read.body)
-        .expect("a backup")
+        .expect("the backup should open")
         .header()
         .clone();
-    assert_eq!(json!(header.applied_index), shown["applied_index"]);
+    assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
     assert_eq!((header.node, header.created_ms), (NodeId(1), WALL_MS));
     let rows = rows(&read);
     let count = |is: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| is(key)).count();
@@ -73,7 +73,7 @@ async fn snapshot_excludes_later_changes() {
     // One record for the version and one for the snapshot.
     assert_eq!(count(|key| matches!(key, RowKey::Audit(_))), 2);
     // A retained snapshot can be downloaded repeatedly.
-    assert_eq!(self::rows(&get(&app, &shown["id"]).await), rows);
+    assert_eq!(self::rows(&get(&app, &snapshot["id"]).await), rows);
 }
 
 #[tokio::test]
@@ -138,8 +138,8 @@ async fn stalled_download_is_aborted() {
     let piece = || super::BackupChunk::Bytes(bytes::Bytes::new());
     let stall = Duration::from_millis(10);
     super::send_chunk(&sender, piece(), stall).expect("the buffer has space");
-    let given_up = super::send_chunk(&sender, piece(), stall).expect_err("the buffer is full");
-    assert!(given_up.to_string().contains("too long"), "{given_up}");
+    let stalled = super::send_chunk(&sender, piece(), stall).expect_err("the buffer is full");
+    assert!(stalled.to_string().contains("too long"), "{stalled}");
     assert!(receiver.recv().await.is_some());
     drop(receiver);
     let gone = super::send_chunk(&sender, piece(), stall).expect_err("the reader is closed");

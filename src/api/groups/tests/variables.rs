@@ -41,9 +41,9 @@ async fn the_hash_covers_the_rendered_files() {
     assert_eq!(group["configuration"]["hash"], hash);
     let path = "/configurations/edge/versions/1";
     assert_eq!(app.get(path).await.ok(200)["files"][0]["body"], TEMPLATE);
-    let shown = app.get(&format!("{path}?hash={hash}")).await.ok(200);
+    let rendered = app.get(&format!("{path}?hash={hash}")).await.ok(200);
     assert_eq!(
-        shown["files"][0]["body"],
+        rendered["files"][0]["body"],
         "site: oslo\npassword: \"[REDACTED]\"\n"
     );
 

@@ -29,7 +29,7 @@ async fn start(app: &TestApp, query: &str, body: &Value) -> TestResponse {
 
 #[tokio::test]
 async fn a_mistake_in_a_plan_is_refused_with_its_place() {
-    let (app, good) = prepared().await;
+    let (app, valid_body) = prepared().await;
     let window = |days: &[&str], to, zone| json!({"days": days, "from": "22:00", "to": to, "time_zone": zone});
     for (pointer, value) in [
         ("/stages", json!([])),
@@ -47,7 +47,7 @@ async fn a_mistake_in_a_plan_is_refused_with_its_place() {
         ("/window/to", window(&["mon"], "22:00", "UTC")),
         ("/window/time_zone", window(&["mon"], "04:00", "Berlin")),
     ] {
-        let mut body = good.clone();
+        let mut body = valid_body.clone();
         body[pointer.split('/').nth(1).unwrap()] = value;
         let code = if pointer.ends_with("selector") {
             "stage_empty"
@@ -65,9 +65,9 @@ async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
     for number in 4..=18 {
         app.agent(number, &[("env", "prod")]);
     }
-    let [away, canary, _] = [(19, "prod"), (20, "prod"), (21, "lab")]
+    let [disconnected, canary, _] = [(19, "prod"), (20, "prod"), (21, "lab")]
         .map(|(number, env)| app.agent(number, &[("env", env), ("canary", "yes")]));
-    app.release(away, ReleaseReason::Lost);
+    app.release(disconnected, ReleaseReason::Lost);
     body["stages"] =
         json!([{"selector": "canary"}, {"percent": 10}, {"percent": 26}, {"percent": 100}]);
     let preview = start(&app, "?dry_run=true", &body).await.ok(200);
@@ -75,7 +75,7 @@ async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
         [0, 1, 2, 3].map(|index| preview["stages"][index]["agents"].clone()),
         [1, 0, 4, 14]
     );
-    assert_eq!(preview["stages"][0]["uids"], json!([canary, away]));
+    assert_eq!(preview["stages"][0]["uids"], json!([canary, disconnected]));
     assert_eq!(app.get("/groups/prod").await.ok(200)["next"], Value::Null);
 }
 
@@ -102,7 +102,7 @@ async fn a_scheduled_rollout_blocks_others_until_it_is_cancelled() {
         format!("rollout {id}, started by operator, is still open")
     );
     assert_eq!(
-        steer(&app, id, "cancel").await.ok(200)["state"],
+        command(&app, id, "cancel").await.ok(200)["state"],
         "cancelled"
     );
     assert_eq!(app.get("/groups/prod").await.ok(200)["next"], Value::Null);

@@ -1,4 +1,4 @@
-//! `ampora agents adopt`: creates a configuration from what an agent runs.
+//! `ampora agents adopt`: creates a configuration from an agent's effective configuration.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -87,9 +87,9 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
 }
 
 fn print_notes(draft: &Value) {
-    for (field, word) in [("gaps", "missing"), ("warnings", "warning")] {
+    for (field, prefix) in [("gaps", "missing"), ("warnings", "warning")] {
         for text in items(draft, field) {
-            note(&format!("{word}: {}", cell(text, "")));
+            note(&format!("{prefix}: {}", cell(text, "")));
         }
     }
     if let Some(secrets) = draft["secrets"]

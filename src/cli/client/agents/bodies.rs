@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::cli::client::configs::files_text;
 use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, found, items};
+use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, items, text_at};
 
 /// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
@@ -21,7 +21,7 @@ pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
 pub(super) const HEALTH: Renderers = Renderers {
     text: |response, options| {
         let mut text = String::new();
-        health_lines("agent", response, 0, options, &mut text);
+        append_health("agent", response, 0, options, &mut text);
         text
     },
     names: |response| names(response.get("components")),
@@ -31,7 +31,7 @@ pub(super) const HEALTH: Renderers = Renderers {
 pub(super) const COMPONENTS: Renderers = Renderers {
     text: |response, _| {
         let mut text = format!("hash {}\n", cell(response, "/hash"));
-        tree_lines(
+        append_tree(
             response.get("components").unwrap_or(&Value::Null),
             0,
             &mut text,
@@ -51,23 +51,23 @@ fn names(components: Option<&Value>) -> Vec<String> {
 }
 
 /// Appends a component and its indented children to `text`.
-fn health_lines(
+fn append_health(
     name: &str,
     health: &Value,
     depth: usize,
     options: &RenderOptions,
     text: &mut String,
 ) {
-    let word = match health.get("healthy").and_then(Value::as_bool) {
+    let verdict = match health.get("healthy").and_then(Value::as_bool) {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
         None => "-",
     };
-    text.push_str(&format!("{:1$}{2} {word}", "", depth * 2, escape(name)));
-    if let Some(status) = found(health, "/status") {
+    text.push_str(&format!("{:1$}{2} {verdict}", "", depth * 2, escape(name)));
+    if let Some(status) = text_at(health, "/status") {
         text.push_str(&format!(", {status}"));
     }
-    if found(health, "/status_time").is_some() {
+    if text_at(health, "/status_time").is_some() {
         text.push_str(&format!(
             ", {}",
             age(health, "/status_time", options.now_ms)
@@ -87,20 +87,20 @@ fn health_lines(
         .flatten()
         .take_while(|_| depth < DEPTH_MAX)
     {
-        health_lines(name, health, depth + 1, options, text);
+        append_health(name, health, depth + 1, options, text);
     }
 }
 
 /// Appends an indented tree of names and values to `text`, skipping empty values.
-fn tree_lines(value: &Value, depth: usize, text: &mut String) {
+fn append_tree(value: &Value, depth: usize, text: &mut String) {
     let fields = value.as_object().into_iter().flatten();
     for (name, inner) in fields.take_while(|_| depth < DEPTH_MAX) {
         let indent = format!("{:1$}{2}", "", depth * 2, escape(name));
-        match found(inner, "") {
+        match text_at(inner, "") {
             Some(scalar) => text.push_str(&format!("{indent}: {scalar}\n")),
             None if inner.is_object() => {
                 text.push_str(&format!("{indent}\n"));
-                tree_lines(inner, depth + 1, text);
+                append_tree(inner, depth + 1, text);
             }
             None if inner.as_array().is_some_and(|list| !list.is_empty()) => {
                 text.push_str(&format!("{indent}: {}\n", escape(&inner.to_string())));

@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::{list, manage};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{
-    RenderOptions, age, card, cell, escape, escape_lines, found, items, number, short_hash, version,
+    RenderOptions, age, card, cell, escape, escape_lines, items, number, short_hash, text_at,
+    version,
 };
 
 /// The view of one agent.
@@ -31,7 +32,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
         ("state", state(agent, options)),
         ("group", cell(agent, "/group")),
     ];
-    lines.extend(found(agent, "/region").map(|region| ("cluster", region)));
+    lines.extend(text_at(agent, "/region").map(|region| ("cluster", region)));
     lines.extend(health(agent, options));
     lines.extend(config(agent, options));
     lines.extend(packages(agent));
@@ -40,7 +41,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
     lines.extend(server_labels(agent).map(|text| ("server labels", text)));
     let capabilities: Vec<String> = items(agent, "capabilities")
         .iter()
-        .filter_map(|name| found(name, ""))
+        .filter_map(|name| text_at(name, ""))
         .collect();
     lines.push(("capabilities", capabilities.join("\n")));
     lines.push(("first seen", age(agent, "/first_seen", options.now_ms)));
@@ -50,10 +51,10 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
 
 fn state(agent: &Value, options: &RenderOptions) -> String {
     let mut text = cell(agent, "/state");
-    if let Some(transport) = found(agent, "/transport") {
+    if let Some(transport) = text_at(agent, "/transport") {
         text.push_str(&format!(" by {transport}"));
     }
-    if let Some(node) = found(agent, "/owner_node") {
+    if let Some(node) = text_at(agent, "/owner_node") {
         text.push_str(&format!(" to node {node}"));
     }
     text.push_str(&format!(", last seen {}", list::last_seen(agent, options)));
@@ -65,14 +66,14 @@ fn health(agent: &Value, options: &RenderOptions) -> Lines {
         return vec![("health", "not reported".to_owned())];
     }
     let status =
-        found(agent, "/health/status").map_or(String::new(), |status| format!(", {status}"));
+        text_at(agent, "/health/status").map_or(String::new(), |status| format!(", {status}"));
     let since = age(agent, "/health/since", options.now_ms);
     let mut lines = vec![(
         "health",
         format!("{}{status}, since {since}", list::health(agent)),
     )];
     lines.extend(multiline(agent, "/health/last_error").map(|error| ("last error", error)));
-    lines.extend(found(agent, "/health/hint").map(|hint| ("where to look", hint)));
+    lines.extend(text_at(agent, "/health/hint").map(|hint| ("where to look", hint)));
     lines
 }
 
@@ -103,7 +104,7 @@ fn config(agent: &Value, options: &RenderOptions) -> Lines {
         ),
     ];
     lines.extend(multiline(agent, "/config/error").map(|error| ("config error", error)));
-    lines.extend(found(agent, "/config/hint").map(|hint| ("what to do", hint)));
+    lines.extend(text_at(agent, "/config/hint").map(|hint| ("what to do", hint)));
     lines
 }
 
@@ -133,7 +134,7 @@ fn labels(agent: &Value, pointer: &str) -> Option<String> {
     let labels = agent.pointer(pointer)?.as_object()?;
     let lines: Vec<String> = labels
         .iter()
-        .map(|(key, value)| format!("{}={}", escape(key), found(value, "").unwrap_or_default()))
+        .map(|(key, value)| format!("{}={}", escape(key), text_at(value, "").unwrap_or_default()))
         .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
@@ -147,14 +148,16 @@ fn server_labels(agent: &Value) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// Labels that did not fit into the record of the agent.
+/// Formats the keys of the labels that did not fit into the agent's record.
 fn truncated_labels(agent: &Value) -> Option<String> {
     let is_truncated = agent.get("labels_truncated").and_then(Value::as_bool);
     if is_truncated != Some(true) {
         return None;
     }
     let truncated_labels = items(agent, "labels_cut").iter();
-    let mut lines: Vec<String> = truncated_labels.filter_map(|key| found(key, "")).collect();
+    let mut lines: Vec<String> = truncated_labels
+        .filter_map(|key| text_at(key, ""))
+        .collect();
     lines.push(
         "(and possibly others: `!=`, `notin` and `!` do not match this agent on a missing label)"
             .to_owned(),

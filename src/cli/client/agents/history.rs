@@ -8,7 +8,7 @@ use crate::cli::client::args::TimeRangeArgs;
 use crate::cli::client::http::Call;
 use crate::cli::client::naming::{AgentName, agent_name};
 use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, cell, escape, found, items, short_hash, table};
+use crate::cli::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
 use crate::cli::client::{CommandContext, note};
 
 /// Arguments of `agents history`.
@@ -77,7 +77,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
 
 /// Summarizes an event in one line.
 fn summarize(item: &Value) -> String {
-    let body = |field: &str| found(item, &format!("/body/{field}"));
+    let body = |field: &str| text_at(item, &format!("/body/{field}"));
     let summary = match item["kind"].as_str() {
         Some("connected") => body("transport"),
         Some("disconnected") => body("reason"),

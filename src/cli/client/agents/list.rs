@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::cli::client::output::Renderers;
 use crate::cli::client::regions::scope::list_table;
-use crate::cli::client::text::{RenderOptions, age, cell, found, items, short_hash, version};
+use crate::cli::client::text::{RenderOptions, age, cell, items, short_hash, text_at, version};
 
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {
@@ -55,7 +55,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    let empty = match found(response, "/hint") {
+    let empty = match text_at(response, "/hint") {
         Some(hint) => format!("no agents\nhint: {hint}"),
         None => "no agents".to_owned(),
     };
@@ -75,7 +75,7 @@ pub(super) fn health(agent: &Value) -> String {
 pub(super) fn config(agent: &Value) -> String {
     let status = cell(agent, "/config/status");
     let desired = version(agent, "/config/desired");
-    match found(agent, "/config/why") {
+    match text_at(agent, "/config/why") {
         Some(why) if why == "quarantined" && desired != "-" => {
             format!("{status} ({desired}, next one quarantined)")
         }

@@ -104,7 +104,7 @@ fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Valu
     Ok(labels)
 }
 
-/// The value that the enrollment token of an agent gives to a label.
+/// Returns the value of a label that comes from the agent's enrollment token.
 fn token_label<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
     agent.get("token_labels")?.get(key)?.as_str()
 }

@@ -7,7 +7,7 @@ use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
 use super::naming::{AgentName, agent_name};
-use super::text::{found, items};
+use super::text::{items, text_at};
 use super::times::time;
 use super::watch;
 use crate::cli::CliError;
@@ -267,11 +267,11 @@ async fn empty_list_hint(
     selector: Option<&str>,
     is_filtered: bool,
 ) -> String {
-    let is_word = |text: &str| {
+    let is_bare_word = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
-    if let Some(word) = selector.filter(|selector| is_word(selector)) {
+    if let Some(word) = selector.filter(|selector| is_bare_word(selector)) {
         return format!(
             "`{word}` selects agents that have a label named {word}, with any value; use \
              `env={word}` to match a value"
@@ -293,7 +293,7 @@ async fn empty_list_hint(
     let cluster = cluster.unwrap_or_default();
     let address = items(&cluster, "nodes")
         .iter()
-        .find_map(|node| found(node, "/opamp_address"));
+        .find_map(|node| text_at(node, "/opamp_address"));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
     format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }

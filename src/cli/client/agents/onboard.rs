@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::output::{Renderers, note};
-use crate::cli::client::text::{RenderOptions, cell, escape_lines, found, items};
+use crate::cli::client::text::{RenderOptions, cell, escape_lines, items, text_at};
 use crate::cli::client::{CommandContext, enrollment};
 
 /// The longest lifetime of an enrollment token that operators may create.
@@ -44,7 +44,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     if response["needs_token"] == true {
         let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_SECONDS, "labels": labels});
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
-        let token = found(&context.client.call(call).await?.body, "/token");
+        let token = text_at(&context.client.call(call).await?.body, "/token");
         let token = token.ok_or_else(|| {
             CliError::Failed("the answer with the token was lost; try again".to_owned())
         })?;
@@ -86,6 +86,6 @@ fn text(response: &Value, _: &RenderOptions) -> String {
             step["text"].as_str().unwrap_or_default().trim_end(),
         ));
     }
-    parts.extend(found(response, "/note"));
+    parts.extend(text_at(response, "/note"));
     parts.join("\n\n") + "\n"
 }

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::cli::client::text::{escape, found};
+use crate::cli::client::text::{escape, text_at};
 
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
-/// The difference between the states before and after a change.
+/// Summarizes the difference between the states before and after a change.
 pub(super) fn summarize(record: &Value) -> String {
     // A quarantine records its reason next to the group.
     if let Some(version) = record.pointer("/after/group/assignment")
         && let Some((_, version)) = format_field("assignment", version)
-        && let Some(reason) = found(record, "/after/reason")
+        && let Some(reason) = text_at(record, "/after/reason")
     {
         return format!("{version}: {reason}");
     }
@@ -26,14 +26,14 @@ pub(super) fn summarize(record: &Value) -> String {
             .collect()
     };
     let (before, after) = (fields("before"), fields("after"));
-    let listed = |fields: &BTreeMap<String, String>| {
+    let join_fields = |fields: &BTreeMap<String, String>| {
         let fields = fields.iter().map(|(name, value)| format!("{name} {value}"));
         fields.collect::<Vec<_>>().join(", ")
     };
     let text = match (state("before"), state("after")) {
         (None, None) => String::new(),
-        (None, Some(_)) => listed(&after),
-        (Some(_), None) => match listed(&before).as_str() {
+        (None, Some(_)) => join_fields(&after),
+        (Some(_), None) => match join_fields(&before).as_str() {
             "" => String::new(),
             was => format!("was {was}"),
         },
@@ -50,10 +50,10 @@ fn differences(before: &BTreeMap<String, String>, after: &BTreeMap<String, Strin
     let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
     names.sort();
     names.dedup();
-    let nothing = "none".to_owned();
+    let absent = "none".to_owned();
     let changed = names.into_iter().filter_map(|name| {
-        let old = before.get(name).unwrap_or(&nothing);
-        let new = after.get(name).unwrap_or(&nothing);
+        let old = before.get(name).unwrap_or(&absent);
+        let new = after.get(name).unwrap_or(&absent);
         (old != new).then(|| format!("{name} {old} -> {new}"))
     });
     changed.collect::<Vec<_>>().join(", ")
@@ -70,8 +70,8 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         let version = next.or_else(|| value.get("settled"))?;
         let text = format!(
             "{}@{}",
-            found(version, "/configuration")?,
-            found(version, "/version")?
+            text_at(version, "/configuration")?,
+            text_at(version, "/version")?
         );
         return Some(("configuration".to_owned(), text));
     }
@@ -80,7 +80,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         Value::Array(items) if items.is_empty() => return None,
         Value::Object(fields) if fields.is_empty() => return None,
         Value::Array(_) | Value::Object(_) => escape(&value.to_string()).into_owned(),
-        Value::String(_) | Value::Number(_) | Value::Bool(_) => found(value, "")?,
+        Value::String(_) | Value::Number(_) | Value::Bool(_) => text_at(value, "")?,
     };
     let text = if name == "hash" {
         text.chars().take(HASH_CHARS).collect()

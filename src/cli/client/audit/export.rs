@@ -44,7 +44,7 @@ pub(super) async fn run(context: &CommandContext, span: &TimeRangeArgs) -> Resul
 #[derive(Debug, Default)]
 struct ChainVerifier {
     /// The sequence number and `previous` hash of the last record checked.
-    newer: Option<(u64, [u8; 32])>,
+    newer_record: Option<(u64, [u8; 32])>,
     errors: Vec<String>,
     error_count: usize,
 }
@@ -52,7 +52,7 @@ struct ChainVerifier {
 impl ChainVerifier {
     fn check(&mut self, item: &Value) {
         let Some(record) = record(item) else {
-            self.newer = None;
+            self.newer_record = None;
             let (seq, why) = (&item["seq"], &item["damaged"]);
             return self.report(format!("record {seq} cannot be read: {why}"));
         };
@@ -63,13 +63,13 @@ impl ChainVerifier {
             ));
         }
         // A filter may leave gaps, so only adjacent records are compared.
-        if let Some((seq, previous)) = self.newer
+        if let Some((seq, previous)) = self.newer_record
             && record.seq.checked_add(1) == Some(seq)
             && previous != record.hash
         {
             self.report(format!("record {seq} does not follow the record before it"));
         }
-        self.newer = Some((record.seq, record.previous));
+        self.newer_record = Some((record.seq, record.previous));
     }
 
     fn report(&mut self, message: String) {
@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    /// A record as REST shows it.
+    /// Builds an audit record in the form that the REST API returns.
     fn record_json(seq: u64, previous: [u8; 32], after: &str) -> Value {
         let mut record = AuditRecord {
             seq,

@@ -25,21 +25,21 @@ use crate::node::recover::StoppedNode;
 use crate::{config, entropy};
 
 /// Maximum number of attempts if the snapshot disappears or the download is interrupted.
-const TRIES: u32 = 3;
+const ATTEMPTS_MAX: u32 = 3;
 
 /// Update interval of the spinner.
-const TICK: Duration = Duration::from_millis(100);
+const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
     refuse_existing(args)?;
-    let mut tries = 1;
+    let mut attempts = 1;
     let partial = loop {
         match fetch(context, path).await {
             Ok(partial) => break partial,
-            Err(error) if tries < TRIES && is_retryable(&error) => {
+            Err(error) if attempts < ATTEMPTS_MAX && is_retryable(&error) => {
                 note(&format!("{error}\ntaking another snapshot"));
-                tries += 1;
+                attempts += 1;
             }
             Err(error) => return Err(error.into()),
         }
@@ -47,7 +47,7 @@ pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(),
     finish(partial, args, context.output)
 }
 
-/// Saves the data directory that `serve` would use with the same options.
+/// Backs up the data directory that `serve` would use with the same options.
 pub(super) fn run_offline(
     args: &SaveArgs,
     source: &SourceArgs,
@@ -123,7 +123,7 @@ fn bar(context: &CommandContext) -> ProgressBar {
     let bar = ProgressBar::new_spinner();
     let style = ProgressStyle::with_template("{spinner} {bytes} saved, {binary_bytes_per_sec}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(TICK);
+    bar.enable_steady_tick(SPINNER_INTERVAL);
     bar
 }
 
@@ -143,8 +143,9 @@ impl PartialFile {
                 destination.display()
             ))
         })?;
-        let unique = hex::encode(entropy::bytes::<4>());
-        let path = destination.with_file_name(format!(".{}.{unique}.new", name.to_string_lossy()));
+        let random_suffix = hex::encode(entropy::bytes::<4>());
+        let path =
+            destination.with_file_name(format!(".{}.{random_suffix}.new", name.to_string_lossy()));
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)

@@ -9,7 +9,7 @@ use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::node_id;
 use crate::cli::client::output::{Renderers, note};
-use crate::cli::client::text::{card, cell, found, items};
+use crate::cli::client::text::{card, cell, items, text_at};
 use crate::cli::client::times::seconds;
 use crate::cli::client::{ClientError, CommandContext};
 
@@ -49,7 +49,7 @@ pub struct NodeArgs {
 }
 
 const TOKEN: Renderers = Renderers {
-    text: |response, _| match found(response, "/command") {
+    text: |response, _| match text_at(response, "/command") {
         Some(command) => {
             let lines = items(response, "commands").iter();
             let lines: Vec<&str> = lines.filter_map(Value::as_str).collect();
@@ -133,7 +133,7 @@ pub(super) async fn join_token(context: &CommandContext, args: &TokenArgs) -> Re
 }
 
 pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
-    let token = read(args)?;
+    let token = read_token(args)?;
     let mut body = json!({"token": token.trim(), "discard": args.discard});
     if let Some(peer) = &args.peer {
         body["peer_address"] = json!(peer);
@@ -142,7 +142,7 @@ pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<()
     send_and_show(context, call, body, JOINING).await
 }
 
-fn read(args: &JoinArgs) -> Result<String, CliError> {
+fn read_token(args: &JoinArgs) -> Result<String, CliError> {
     use std::io::Read;
     let read = || -> std::io::Result<String> {
         let mut text = String::new();

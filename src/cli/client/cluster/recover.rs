@@ -1,11 +1,11 @@
-//! `ampora cluster recover`: reports what a stopped member has and may lack, and makes it a cluster of one.
+//! `ampora cluster recover`: turns a stopped member into a single-node cluster, and reports the data that may be lost.
 
 use ampora_raft::time::Clock;
 use serde_json::{Value, json};
 
 use crate::cli::args::ConnectionArgs;
 use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, card, cell, found, items};
+use crate::cli::client::text::{RenderOptions, card, cell, items, text_at};
 use crate::cli::client::{output, runtime};
 use crate::cli::{CliError, ProcessContext, files, sources};
 use crate::clock::{SystemClock, rfc3339};
@@ -58,9 +58,9 @@ pub(in crate::cli::client) fn run(
     let (mut report, now_ms) = (describe(&survivor), SystemClock.wall_ms());
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let aside = survivor.recover(lineage, now_ms).map_err(failed)?;
+        let old_state_path = survivor.recover(lineage, now_ms).map_err(failed)?;
         report["cluster_id"] = json!(format!("{lineage:032x}"));
-        report["set_aside"] = json!(aside.display().to_string());
+        report["set_aside"] = json!(old_state_path.display().to_string());
     }
     output.show(&report, VIEW, now_ms)
 }
@@ -70,13 +70,13 @@ fn describe(survivor: &StoppedNode) -> Value {
     let others = fleet.peers().filter(|peer| peer.id != survivor.node);
     let others = others.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
     let clock = fleet.downtime();
-    let last_ms = clock.wall_ms + fleet.meta().time_ms.saturating_sub(clock.at_ms);
+    let last_entry_ms = clock.wall_ms + fleet.meta().time_ms.saturating_sub(clock.at_ms);
     json!({
         "node_id": survivor.node.0,
         "previous_cluster_id": format!("{:032x}", fleet.meta().lineage),
         "term": end.term,
         "last_log_index": end.index,
-        "last_entry_at": rfc3339(last_ms),
+        "last_entry_at": rfc3339(last_entry_ms),
         "unconfirmed_entries": end.unconfirmed,
         "agents": fleet.agents_len(),
         "removed_nodes": Vec::from_iter(others),
@@ -115,7 +115,7 @@ fn text(report: &Value, _: &RenderOptions) -> String {
         ("removes", Vec::from_iter(others).join("\n")),
         ("may be lost", LOSSES.join("\n")),
     ]);
-    match found(report, "/cluster_id") {
+    match text_at(report, "/cluster_id") {
         Some(cluster) => format!(
             "{head}\nThis node is now the only member of cluster {cluster}.\n\
              Its previous state is in {}.\n\

@@ -7,7 +7,7 @@ use crate::cli::client::CommandContext;
 use crate::cli::client::args::name;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{cell, escape_lines, found, items};
+use crate::cli::client::text::{cell, escape_lines, items, text_at};
 
 /// Arguments of `configs diff`.
 #[derive(Debug, clap::Args)]
@@ -16,17 +16,17 @@ pub struct DiffArgs {
     #[arg(value_parser = name)]
     name: String,
     /// Old version: a number or `newest`
-    #[arg(value_parser = number)]
+    #[arg(value_parser = version_arg)]
     from: String,
     /// New version: a number or `newest`
-    #[arg(value_parser = number)]
+    #[arg(value_parser = version_arg)]
     to: String,
     /// Include secrets; this leaves an audit record
     #[arg(long)]
     raw: bool,
 }
 
-fn number(text: &str) -> Result<String, String> {
+fn version_arg(text: &str) -> Result<String, String> {
     if text == "newest" || text.parse::<u32>().is_ok_and(|number| number > 0) {
         return Ok(text.to_owned());
     }
@@ -68,10 +68,10 @@ fn text(response: &Value) -> String {
 fn file_text(file: &Value) -> String {
     let title = || {
         let name =
-            found(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+            text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         format!("{name} {}", cell(file, "/change"))
     };
-    if let Some(omitted) = found(file, "/omitted") {
+    if let Some(omitted) = text_at(file, "/omitted") {
         let reason = match omitted.as_str() {
             "not_text" => "it is not text",
             _ => "the difference is too large to be shown",
@@ -116,9 +116,9 @@ mod tests {
 
     #[test]
     fn versions_are_numbers_or_the_newest() {
-        assert!(number("1").is_ok() && number("newest").is_ok());
+        assert!(version_arg("1").is_ok() && version_arg("newest").is_ok());
         for bad in ["", "0", "-1", "x", "4294967296"] {
-            assert!(number(bad).is_err(), "{bad}");
+            assert!(version_arg(bad).is_err(), "{bad}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Body;
 use crate::collector;
 
-/// Maximum size of an uploaded file. It exceeds the node's limit, so that users normally see the node's error message.
+/// Maximum size of an uploaded file. It is above the node's limit, so that users normally see the node's error.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Builds the request body that creates a version from `files`.
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn file_that_is_too_large_is_not_read_to_its_end() {
-        let error = read(Path::new("/dev/zero")).expect_err("endless");
+        let error = read(Path::new("/dev/zero")).expect_err("the file exceeds the limit");
         assert!(
             matches!(&error, ClientError::File { source, .. } if source.to_string().contains("more than"))
         );

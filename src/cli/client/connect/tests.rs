@@ -41,14 +41,14 @@ fn connection(
     }
 }
 
-fn found(connection: &ClientSettings) -> (&str, &str) {
+fn found_token(connection: &ClientSettings) -> (&str, &str) {
     match &connection.token {
         TokenLookup::Found { text, from } => (text.expose(), from),
         TokenLookup::Missing { searched } => panic!("{searched:?}"),
     }
 }
 
-fn missing(connection: &ClientSettings) -> &[String] {
+fn searched_sources(connection: &ClientSettings) -> &[String] {
     match &connection.token {
         TokenLookup::Missing { searched } => searched,
         TokenLookup::Found { from, .. } => panic!("a token from {from}"),
@@ -76,17 +76,17 @@ fn options_override_environment_which_overrides_files() {
     );
     let node = find(explicit, &environment).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:1/");
-    assert_eq!(found(&node), ("amp_typed", "--token"));
+    assert_eq!(found_token(&node), ("amp_typed", "--token"));
 
     let node = find(connection(None, None, dir.path(), &[]), &environment).unwrap();
     assert_eq!(node.url.as_str(), "http://localhost:2/");
-    assert_eq!(found(&node), ("amp_env", "AMPORA_TOKEN"));
+    assert_eq!(found_token(&node), ("amp_env", "AMPORA_TOKEN"));
 
     let empty = process(&[("AMPORA_URL", ""), ("AMPORA_TOKEN", "")]);
     let node = find(connection(None, None, dir.path(), &[]), &empty).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:4321/");
     let file = dir.path().join("admin.token").display().to_string();
-    assert_eq!(found(&node), ("amp_file", file.as_str()));
+    assert_eq!(found_token(&node), ("amp_file", file.as_str()));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn token_of_this_machine_is_not_sent_elsewhere() {
     let dir = data_dir_with_token();
     let remote = connection(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
     let node = find(remote, &process(&[])).unwrap();
-    assert!(missing(&node)[2].contains("only sent to loopback addresses"));
+    assert!(searched_sources(&node)[2].contains("only sent to loopback addresses"));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn unused_data_dir_is_an_error() {
     let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
     let stopped = || connection(None, None, dir.path(), &[]);
-    let error = find(stopped(), &process(&[])).expect_err("it is stopped");
+    let error = find(stopped(), &process(&[])).expect_err("the node is stopped");
     let path = dir.path().display().to_string();
     assert!(
         error
@@ -154,7 +154,7 @@ fn unused_data_dir_is_an_error() {
     remote.client.url = Some("http://127.0.0.1:39001".to_owned());
     assert!(find(remote, &process(&[])).is_ok());
     let absent = connection(None, None, &dir.path().join("absent"), &[]);
-    let error = find(absent, &process(&[])).expect_err("a typo");
+    let error = find(absent, &process(&[])).expect_err("the directory does not exist");
     assert!(error.to_string().contains("does not exist"), "{error}");
 }
 
@@ -163,14 +163,14 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
     let dir = data_dir_with_token();
     let written = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
-    let own = ServerTrust::Pinned("/c.pem".into());
-    let none = process(&[]);
-    let node = find(connection(None, None, dir.path(), &[]), &none).unwrap();
+    let pinned = ServerTrust::Pinned("/c.pem".into());
+    let no_env = process(&[]);
+    let node = find(connection(None, None, dir.path(), &[]), &no_env).unwrap();
     assert_eq!(node.url.as_str(), "https://127.0.0.1:39001/");
-    assert_eq!((node.trust, node.identity), (own.clone(), None));
+    assert_eq!((node.trust, node.identity), (pinned.clone(), None));
     let explicit = |url| connection(Some(url), Some("amp_x"), dir.path(), &[]);
-    let trust_of = |connection| find(connection, &none).unwrap().trust;
-    assert_eq!(trust_of(explicit("https://localhost:39001")), own);
+    let trust_of = |connection| find(connection, &no_env).unwrap().trust;
+    assert_eq!(trust_of(explicit("https://localhost:39001")), pinned);
     assert_eq!(
         trust_of(explicit("https://localhost:1")),
         ServerTrust::System
@@ -198,13 +198,13 @@ fn missing_and_invalid_token_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
-        missing(&node)[2].contains("admin.token: No such file"),
+        searched_sources(&node)[2].contains("admin.token: No such file"),
         "{node:?}"
     );
     std::fs::write(dir.path().join("admin.token"), "two words\n").unwrap();
     let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
-        missing(&node)[2].ends_with("does not hold a token"),
+        searched_sources(&node)[2].ends_with("does not hold a token"),
         "{node:?}"
     );
 }

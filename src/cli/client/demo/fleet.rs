@@ -134,7 +134,7 @@ async fn create_version(
     Ok(())
 }
 
-/// Assigns the newest version of its configuration to a group.
+/// Creates or updates a group, and assigns it the newest version of `configuration`.
 async fn assign(
     client: &Client,
     (name, selector, configuration): (&str, &str, &str),

@@ -50,7 +50,7 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     let show = async {
         match addresses.await {
             Ok(addresses) => show(addresses, directory.path(), args, process).await,
-            // The node did not start, and reports why.
+            // The node did not start. The `node` future returns the error.
             Err(_) => std::future::pending().await,
         }
     };

@@ -106,7 +106,7 @@ pub(in crate::cli::client) async fn run(
     let call = call
         .with("max_affected", args.max_affected)
         .body(Body::Json(body));
-    // The error may be that of a retry, which does not know about earlier attempts.
+    // The error may come from a retry, so an earlier attempt may have applied part of the plan.
     let result = context
         .client
         .get(call)
@@ -157,7 +157,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
     }))
 }
 
-/// Replaces locations in the request with those in the files.
+/// Rewrites an error so that it points to the source files instead of the request body.
 fn with_paths(error: ClientError, layout: &Layout) -> ClientError {
     let ClientError::Refused(problem) = &error else {
         return error;
@@ -249,14 +249,18 @@ fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
             .iter()
             .map(|detail| format!("  {}", cell(detail, ""))),
     );
-    lines.extend(items(change, "findings").iter().filter_map(|found| {
+    lines.extend(items(change, "findings").iter().filter_map(|finding| {
         let path = layout
             .configurations
             .get(&name)?
             .files
-            .get(found["file"].as_str()?)?;
-        let position = (number(found, "/line"), number(found, "/column"));
-        let message = format!("{}: {}", cell(found, "/severity"), cell(found, "/message"));
+            .get(finding["file"].as_str()?)?;
+        let position = (number(finding, "/line"), number(finding, "/column"));
+        let message = format!(
+            "{}: {}",
+            cell(finding, "/severity"),
+            cell(finding, "/message")
+        );
         Some(format!("  {}", located(path, Some(position), message)))
     }));
     lines

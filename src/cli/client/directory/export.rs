@@ -129,11 +129,11 @@ impl Export<'_> {
                 };
                 let choices = EXTENSIONS.map(|extension| stem.with_added_extension(extension));
                 let existing = existing.filter(|path| choices.contains(path));
-                let found = existing
+                let matching = existing
                     .into_iter()
                     .chain(&choices)
                     .find(|path| has_type(path));
-                found.unwrap_or(&choices[0]).clone()
+                matching.unwrap_or(&choices[0]).clone()
             } else if layout::is_representable(file_name) {
                 folder.join(file_name)
             } else {
@@ -165,7 +165,7 @@ impl Export<'_> {
             .cloned()
             .unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
         let old = existing.and_then(|path| GroupFile::read(path).ok());
-        // The cluster does not store `max_affected` and `allow_missing`, so they are kept.
+        // The cluster does not store `max_affected` and `allow_missing`, so keep them from the old file.
         let mut file = json!(old);
         let was_pinned = file["configuration"]["version"].is_u64();
         for field in ["selector", "priority", "configuration", "pace", "variables"] {
@@ -203,7 +203,8 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Two objects can share a file through a link. Changing one of them would damage the other.
+    /// Fails if an existing path contains a symlink. Two objects could share a file through it, so that writing one
+    /// would overwrite the other.
     fn refuse_links(&self) -> Result<(), ClientError> {
         let mut paths = self
             .existing

@@ -78,7 +78,7 @@ pub(super) fn is_representable(name: &str) -> bool {
     name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED) && !is_stray(name)
 }
 
-/// Returns `true` for notes, and for files that editors and merges leave behind.
+/// Returns `true` for Markdown notes, backup files and leftovers of merges.
 fn is_stray(name: &str) -> bool {
     name.ends_with('~') || stem(name, &["bak", "md", "orig", "rej"]).is_some()
 }
@@ -96,12 +96,12 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
     {
         return Ok(Paths::new());
     }
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for (name, path) in entries(root, folder)? {
         if path.is_dir() {
-            found.push((name, path));
+            paths.push((name, path));
         } else if let Some(stem) = stem(&name, extensions) {
-            found.push((stem.to_owned(), path));
+            paths.push((stem.to_owned(), path));
         } else if stem(&name, &["md"]).is_none() {
             return Err(invalid(
                 &path,
@@ -109,11 +109,11 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
             ));
         }
     }
-    let found = unique(found)?;
-    for (name, path) in &found {
+    let paths = unique(paths)?;
+    for (name, path) in &paths {
         args::name(name).map_err(|error| invalid(path, error))?;
     }
-    Ok(found)
+    Ok(paths)
 }
 
 /// Lists the files of a configuration by their path relative to its folder.
@@ -144,11 +144,11 @@ fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     ))
 }
 
-/// Rejects equal names, and names that would be one file on macOS or Windows.
-pub(super) fn unique(found: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
-    let mut folded = BTreeMap::new();
-    for (name, path) in &found {
-        if let Some((other_name, other)) = folded.insert(name.to_lowercase(), (name, path)) {
+/// Rejects duplicate names, including those that differ only in case and would collide on macOS or Windows.
+pub(super) fn unique(paths: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
+    let mut by_lowercase = BTreeMap::new();
+    for (name, path) in &paths {
+        if let Some((other_name, other)) = by_lowercase.insert(name.to_lowercase(), (name, path)) {
             let other = other.display();
             let message = if name == other_name {
                 format!("{name:?} is also defined by {other}")
@@ -158,13 +158,13 @@ pub(super) fn unique(found: Vec<(String, PathBuf)>) -> Result<Paths, ClientError
             return Err(invalid(path, message));
         }
     }
-    Ok(found.into_iter().collect())
+    Ok(paths.into_iter().collect())
 }
 
 /// Lists a folder without its hidden entries.
 fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     check_inside(root, folder)?;
-    let mut found = Paths::new();
+    let mut paths = Paths::new();
     for entry in fs::read_dir(folder).map_err(unreadable(folder))? {
         let entry = entry.map_err(unreadable(folder))?;
         let path = entry.path();
@@ -174,10 +174,10 @@ fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
             .map_err(|_| invalid(&path, "the name is not UTF-8"))?;
         if !name.starts_with('.') {
             check_inside(root, &path)?;
-            found.insert(name, path);
+            paths.insert(name, path);
         }
     }
-    Ok(found)
+    Ok(paths)
 }
 
 /// Rejects symlinks that leave `root`, which could make a CI job upload or overwrite other files on its host.

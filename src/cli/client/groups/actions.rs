@@ -61,7 +61,7 @@ const PREVIEW: Renderers = Renderers {
 };
 
 /// Shows which agents match and which would change.
-pub(super) async fn preview(session: &CommandContext, args: PreviewArgs) -> Result<(), CliError> {
+pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Result<(), CliError> {
     let assign = args.assign.as_ref();
     let assign = assign.map(|VersionName { name, version }| match version {
         Some(version) => format!("{name}@{version}"),
@@ -72,13 +72,13 @@ pub(super) async fn preview(session: &CommandContext, args: PreviewArgs) -> Resu
         .with("priority", args.priority)
         .with("configuration", assign);
     let limit = args.limit.limit;
-    let response = session.client.pages(call, "items", limit).await?;
-    session.show(&response, PREVIEW)
+    let response = context.client.pages(call, "items", limit).await?;
+    context.show(&response, PREVIEW)
 }
 
 /// Posts `action` to a group, to lift a quarantine or to revert.
 pub(super) async fn post_action(
-    session: &CommandContext,
+    context: &CommandContext,
     args: ActionArgs,
     action: &[&str],
 ) -> Result<(), CliError> {
@@ -86,8 +86,8 @@ pub(super) async fn post_action(
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let response = session.client.call(call).await?;
-    session.show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
+    let response = context.client.call(call).await?;
+    context.show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
 }
 
 const DELETED: Renderers = Renderers {
@@ -107,19 +107,19 @@ const DELETE_DRY_RUN: Renderers = Renderers {
 };
 
 /// Deletes a group.
-pub(super) async fn delete(session: &CommandContext, args: ActionArgs) -> Result<(), CliError> {
+pub(super) async fn delete(context: &CommandContext, args: ActionArgs) -> Result<(), CliError> {
     let call = Call::new(Method::DELETE, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let response = session.client.call(call).await?.body;
+    let response = context.client.call(call).await?.body;
     if args.dry_run {
-        return session.show(&response, DELETE_DRY_RUN);
+        return context.show(&response, DELETE_DRY_RUN);
     }
     // The response has no body, so JSON and YAML print nothing.
-    if matches!(session.output.format, Format::Json | Format::Yaml) {
+    if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
-    session.show(&json!({"name": args.name}), DELETED)
+    context.show(&json!({"name": args.name}), DELETED)
 }
 
 fn preview_text(response: &Value) -> String {

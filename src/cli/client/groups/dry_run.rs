@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{hint, warnings_text};
-use crate::cli::client::text::{cell, counted, found, number};
+use crate::cli::client::text::{cell, counted, number, text_at};
 
 /// Returns the UIDs of the agents that would change.
 pub(super) fn would_change(response: &Value) -> Vec<String> {
@@ -12,14 +12,14 @@ pub(super) fn would_change(response: &Value) -> Vec<String> {
     agents
         .into_iter()
         .flatten()
-        .filter_map(|uid| found(uid, ""))
+        .filter_map(|uid| text_at(uid, ""))
         .collect()
 }
 
 /// Returns the command that compares two versions, if they are different versions of one
 /// configuration.
 pub(super) fn diff_hint(from: &Value, to: &Value) -> Option<String> {
-    let name = found(from, "/name")?;
+    let name = text_at(from, "/name")?;
     let (old, new) = (number(from, "/version"), number(to, "/version"));
     (from["name"] == to["name"] && old != new)
         .then(|| format!("compare the versions with: ampora configs diff {name} {old} {new}\n"))

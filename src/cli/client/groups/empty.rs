@@ -15,7 +15,7 @@ pub(super) fn reason(response: &Value) -> Option<String> {
         return Some(reason.to_owned());
     }
     let groups: Vec<String> = others.iter().map(|other| cell(other, "/name")).collect();
-    let (have, word) = if groups.len() == 1 {
+    let (have, noun) = if groups.len() == 1 {
         ("has", "group")
     } else {
         ("have", "groups")
@@ -26,7 +26,7 @@ pub(super) fn reason(response: &Value) -> Option<String> {
         count => (format!("{count} agents match"), "them", "them members"),
     };
     Some(format!(
-        "{agents}, but {word} {} {have} {them}: a higher --priority makes {members} of {}",
+        "{agents}, but {noun} {} {have} {them}: a higher --priority makes {members} of {}",
         groups.join(", "),
         cell(response, "/name")
     ))
@@ -43,7 +43,8 @@ mod tests {
         let text = |groups: &[&str]| {
             let others = groups.iter().map(|name| json!({"name": name, "agents": 2}));
             let others: Vec<_> = others.collect();
-            reason(&json!({"name": "prod", "matched": 0, "taken_by": others})).expect("a reason")
+            reason(&json!({"name": "prod", "matched": 0, "taken_by": others}))
+                .expect("an empty group has a hint")
         };
         assert_eq!(
             text(&["everyone"]),

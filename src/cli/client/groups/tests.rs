@@ -14,7 +14,7 @@ fn parse(words: &[&str]) -> Result<Value, String> {
     let words = [&["groups", "put", "g"], words].concat();
     let parse = TestCli::try_parse_from(words).map_err(|error| error.to_string())?;
     let GroupsCommand::Put(args) = parse.command else {
-        panic!("put");
+        panic!("expected `groups put`");
     };
     request_body(&args).map_err(|error| error.to_string())
 }
@@ -84,9 +84,9 @@ fn put_says_how_many_agents_match_and_change() {
          configuration  edge@2\n\
          agents         3 agents, 1 confirmed, 2 to change, 1 failed\n"
     );
-    let mut none = group();
-    none["configuration"] = Value::Null;
-    assert!(put_text(&none, "changed").contains("nothing is assigned"));
+    let mut unassigned = group();
+    unassigned["configuration"] = Value::Null;
+    assert!(put_text(&unassigned, "changed").contains("nothing is assigned"));
 }
 
 #[test]
@@ -107,9 +107,9 @@ fn settled_version_is_named_while_a_change_is_in_progress() {
     let mut rolling_out = group();
     rolling_out["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     rolling_out["configuration"] = rolling_out["next"].clone();
-    let shown = details_text(&rolling_out, &OPTIONS);
-    assert!(shown.contains("configuration  edge@2 (edge@3 rolling out)\n"));
-    assert!(shown.contains("`ampora groups revert prod` returns"));
+    let details = details_text(&rolling_out, &OPTIONS);
+    assert!(details.contains("configuration  edge@2 (edge@3 rolling out)\n"));
+    assert!(details.contains("`ampora groups revert prod` returns"));
 }
 
 /// The output must not suggest that agents run a quarantined version, or count offline agents as
@@ -127,10 +127,10 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"),
         "{list}"
     );
-    let shown = details_text(&quarantined, &OPTIONS);
-    assert!(shown.contains("1 agent, 1 confirmed"), "{shown}");
-    assert!(shown.contains("2 more are offline"), "{shown}");
-    assert!(shown.contains("ampora groups lift prod"), "{shown}");
+    let details = details_text(&quarantined, &OPTIONS);
+    assert!(details.contains("1 agent, 1 confirmed"), "{details}");
+    assert!(details.contains("2 more are offline"), "{details}");
+    assert!(details.contains("ampora groups lift prod"), "{details}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ impl VariableArgs {
         self.var.is_empty() && self.unset_var.is_empty()
     }
 
-    /// Adds the group's variables with these changes to a request. Returns the revision that the
+    /// Applies the changes to the group's variables and adds the result to `body`. Returns the revision that the
     /// request must expect, so that it does not undo a concurrent change.
     pub(super) fn merge_into(&self, body: &mut Value, group: Option<&Value>) -> Option<u64> {
         if self.is_empty() {
@@ -43,7 +43,7 @@ impl VariableArgs {
     }
 }
 
-/// Returns one line of a card for each variable, without probable secrets.
+/// Returns one line of the detail view for each variable, with probable secrets redacted.
 pub(super) fn lines(group: &Value) -> impl Iterator<Item = (&'static str, String)> {
     let values = group["variables"].as_object().into_iter().flatten();
     values.map(|(name, value)| {

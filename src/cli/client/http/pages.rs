@@ -8,15 +8,15 @@ use super::{Call, Client, ClientError};
 /// The largest page size that the REST API allows.
 const PAGE_ITEMS: u32 = 1000;
 
-/// The maximum number of pages of one list. Another region could otherwise continue a list forever.
+/// Maximum number of pages per list. Without it, another region could return continuation tokens forever.
 const PAGES_MAX: usize = 10_000;
 
 impl Client {
-    /// Fetches a page. If a list would end early because a region has missed one of its later pages, it tries again.
-    async fn page(&self, call: Call<'_>, is_later: bool) -> Result<Value, ClientError> {
+    /// Fetches a page. Retries a page after the first if a region did not respond and the list would end there.
+    async fn page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
         for _ in 0..super::RETRIES_MAX {
             let page = self.get(call.clone()).await?;
-            if !is_later || page["continue"].is_string() || page["incomplete"][0].is_null() {
+            if !is_continued || page["continue"].is_string() || page["incomplete"][0].is_null() {
                 return Ok(page);
             }
         }
@@ -51,10 +51,12 @@ impl Client {
             items.extend(page);
             is_complete &= response["complete"] != false;
             let next = response.get("continue").and_then(Value::as_str);
-            let is_enough = limit.is_some_and(|limit| items.len() >= limit as usize);
+            let is_limit_reached = limit.is_some_and(|limit| items.len() >= limit as usize);
             match next {
                 // A page can be empty if the node reached its scan limit.
-                Some(next) if !is_enough && (!is_empty || token.as_deref() != Some(next)) => {
+                Some(next)
+                    if !is_limit_reached && (!is_empty || token.as_deref() != Some(next)) =>
+                {
                     token = Some(next.to_owned());
                 }
                 Some(_) | None => {

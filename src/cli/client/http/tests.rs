@@ -55,7 +55,7 @@ impl ScriptedServer {
         Client::new(connection).unwrap()
     }
 
-    /// The value of a header in each request.
+    /// Returns the value of a header in each recorded request.
     fn headers(&self, name: &str) -> Vec<Option<String>> {
         let prefix = format!("{name}: ");
         let header_value = |request: &String| {
@@ -72,7 +72,7 @@ impl ScriptedServer {
     }
 }
 
-/// Whether head and body have arrived.
+/// Returns whether the request's headers and body have arrived completely.
 fn is_complete(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request);
     let Some((head, body)) = text.split_once("\r\n\r\n") else {

@@ -14,7 +14,7 @@ use super::args::WatchArgs;
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::{Renderers, note};
-use super::text::{RenderOptions, age, cell, found, items, table};
+use super::text::{RenderOptions, age, cell, items, table, text_at};
 use super::times::seconds;
 use super::{CommandContext, watch};
 use crate::cli::CliError;
@@ -90,13 +90,13 @@ fn names(list: &Value) -> Vec<String> {
 const INVITED: Renderers = Renderers {
     text: |invited, _| {
         let (expiry, command) = (cell(invited, "/expires_at"), cell(invited, "/command"));
-        let naming = if command.contains(" NAME ") {
+        let name_hint = if command.contains(" NAME ") {
             "\nReplace NAME with a name for this cluster.\n"
         } else {
             ""
         };
         format!(
-            "Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{naming}"
+            "Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}"
         )
     },
     names: |invited| vec![cell(invited, "/token")],
@@ -255,7 +255,7 @@ fn list_text(list: &Value, options: &RenderOptions) -> String {
             .map(|address| cell(address, ""))
             .collect();
         row.extend(options.is_wide.then(|| addresses.join(",")));
-        reasons.extend(found(region, "/reason").map(|reason| format!("{}: {reason}\n", row[0])));
+        reasons.extend(text_at(region, "/reason").map(|reason| format!("{}: {reason}\n", row[0])));
         rows.push(row);
     }
     table(

@@ -1,4 +1,4 @@
-//! The option `--region`, and the output of answers from several clusters.
+//! Implements `--region` and formats responses that combine several clusters.
 
 use serde_json::Value;
 
@@ -40,12 +40,13 @@ pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
 };
 
 impl CommandContext {
-    /// Directs all further calls to a region. The node refuses those that do not cross regions.
+    /// Directs all further calls to a region. The node rejects calls that do not support regions.
     pub(in crate::cli::client) async fn enter_region(
         &mut self,
         region: String,
     ) -> Result<(), CliError> {
-        // This fails on an older node, which would ignore the region in some calls and change its own cluster.
+        // Check that the node supports regions. An older node would ignore the region in some calls and change its own
+        // cluster instead.
         self.client.get(Call::get(&["regions"])).await?;
         self.client.region = Some(if region == "all" {
             "*".to_owned()
@@ -56,9 +57,9 @@ impl CommandContext {
     }
 }
 
-/// Returns one line for each region whose data an answer lacks.
-pub(in crate::cli::client) fn missing(answer: &Value) -> String {
-    let lines = items(answer, "incomplete").iter().map(|missing| {
+/// Returns one line for each region whose data is missing from a response.
+pub(in crate::cli::client) fn missing(response: &Value) -> String {
+    let lines = items(response, "incomplete").iter().map(|missing| {
         let [region, since, reason] =
             ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
         format!("incomplete: {region} has been unreachable since {since}: {reason}\n")

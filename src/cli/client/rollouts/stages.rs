@@ -3,20 +3,20 @@
 use ampora_raft::records::Gate;
 use serde_json::Value;
 
-use crate::cli::client::text::{cell, counted, found, items, number, table, version};
+use crate::cli::client::text::{cell, counted, items, number, table, text_at, version};
 
 /// The width of a progress bar, in characters.
 const BAR_WIDTH: u64 = 10;
 
-/// The agents that a preview names for each stage.
-const EXAMPLES: usize = 3;
+/// Maximum number of example agents that a preview lists for each stage.
+const EXAMPLES_MAX: usize = 3;
 
 /// Returns the number and name of a stage, and the agents that it covers.
 fn heading(position: usize, stage: &Value) -> Vec<String> {
-    let name = found(stage, "/name")
+    let name = text_at(stage, "/name")
         .map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
     let covers =
-        found(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
+        text_at(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
     vec![name, covers]
 }
 
@@ -94,20 +94,22 @@ pub(super) fn progress(rollout: &Value) -> String {
 }
 
 /// Formats the response to a dry run.
-pub(super) fn preview(answer: &Value) -> String {
-    let rows = (1..).zip(items(answer, "stages")).map(|(position, stage)| {
-        let examples = items(stage, "examples").iter().take(EXAMPLES);
-        let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
-        let mut row = heading(position, stage);
-        row.extend([
-            cell(stage, "/agents"),
-            cell(stage, "/disconnected"),
-            format!("{}s", number(stage, "/soak_seconds")),
-            cell(stage, "/advance"),
-            names.join(", "),
-        ]);
-        row
-    });
+pub(super) fn preview(response: &Value) -> String {
+    let rows = (1..)
+        .zip(items(response, "stages"))
+        .map(|(position, stage)| {
+            let examples = items(stage, "examples").iter().take(EXAMPLES_MAX);
+            let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
+            let mut row = heading(position, stage);
+            row.extend([
+                cell(stage, "/agents"),
+                cell(stage, "/disconnected"),
+                format!("{}s", number(stage, "/soak_seconds")),
+                cell(stage, "/advance"),
+                names.join(", "),
+            ]);
+            row
+        });
     let head = [
         "STAGE",
         "COVERS",
@@ -119,10 +121,10 @@ pub(super) fn preview(answer: &Value) -> String {
     ];
     format!(
         "{} of {} would change to {}, starting {}\n{}",
-        counted(number(answer, "/would_change/count"), "agent", "agents"),
-        cell(answer, "/group"),
-        version(answer, "/to"),
-        found(answer, "/starts_at").unwrap_or_else(|| "now".to_owned()),
+        counted(number(response, "/would_change/count"), "agent", "agents"),
+        cell(response, "/group"),
+        version(response, "/to"),
+        text_at(response, "/starts_at").unwrap_or_else(|| "now".to_owned()),
         section(&head, rows.collect())
     )
 }

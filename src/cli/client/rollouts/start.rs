@@ -50,16 +50,16 @@ pub struct StartArgs {
 }
 
 const PREVIEW: Renderers = Renderers {
-    text: |answer, _| stages::preview(answer),
-    names: |answer| {
-        let uids = items(answer, "stages")
+    text: |response, _| stages::preview(response),
+    names: |response| {
+        let uids = items(response, "stages")
             .iter()
             .flat_map(|stage| items(stage, "uids"));
         uids.map(|uid| cell(uid, "")).collect()
     },
 };
 
-pub(super) async fn run(session: &CommandContext, args: StartArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(), CliError> {
     let mut body = match &args.plan {
         // An empty file must not select the group's pace, which may be all at once.
         Some(path) => {
@@ -81,15 +81,15 @@ pub(super) async fn run(session: &CommandContext, args: StartArgs) -> Result<(),
     body["configuration"] = json!({"name": args.assign.name, "version": args.assign.version});
     body["replaces"] = args.replaces.map(|id| id.to_string()).into();
     body["allow_missing"] = args.allow_missing.into();
-    if let Some(region) = &session.client.region {
+    if let Some(region) = &context.client.region {
         body["region"] = region.as_str().into();
     }
     let call = Call::new(Method::POST, &["rollouts"])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let answer = session.client.call(call.body(Body::Json(body))).await?.body;
+    let response = context.client.call(call.body(Body::Json(body))).await?.body;
     if args.watch.watch {
-        return show(session, &cell(&answer, "/id"), args.watch).await;
+        return show(context, &cell(&response, "/id"), args.watch).await;
     }
-    session.show(&answer, if args.dry_run { PREVIEW } else { DETAILS })
+    context.show(&response, if args.dry_run { PREVIEW } else { DETAILS })
 }

@@ -142,8 +142,8 @@ fn answers() -> [PeerAnswer; 18] {
 }
 
 fn body(kind: EnvelopeKind, value: &impl Serialize) -> String {
-    let bytes = encode_message(kind, value).expect("small");
-    // without the envelope
+    let bytes = encode_message(kind, value).expect("the message fits");
+    // Strip the envelope.
     hex::encode(&bytes[9..bytes.len() - 4])
 }
 

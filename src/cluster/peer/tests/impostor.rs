@@ -28,19 +28,19 @@ use crate::tasks::Tasks;
 enum ResponseFault {
     None,
     /// Another call is answered.
-    Unasked,
+    WrongNumber,
     /// The announced length exceeds the limit.
     Oversize,
     /// The frame kind is invalid.
-    Nonsense,
+    BadKind,
     /// A call is sent instead of a response.
     Call,
     /// The response is truncated and the connection closed.
-    Cut,
+    Truncated,
     /// A whole frame that cannot be decoded.
     Garbage,
     /// A valid response of the wrong type.
-    Other,
+    WrongType,
 }
 
 /// A peer that injects faults.
@@ -87,7 +87,7 @@ impl Impostor {
                         let fault = *current_fault.lock();
                         stream.write_all(&fault.bytes(head.number).await).await?;
                         stream.flush().await?;
-                        if fault == ResponseFault::Cut {
+                        if fault == ResponseFault::Truncated {
                             return Ok(());
                         }
                     }
@@ -121,11 +121,11 @@ impl ResponseFault {
         let other =
             encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).expect("small");
         let (number, kind, body) = match self {
-            Self::Unasked => (number + 1, FrameKind::Answer, answer),
+            Self::WrongNumber => (number + 1, FrameKind::Answer, answer),
             Self::Call => (number, FrameKind::Call, answer),
             Self::Garbage => (number, FrameKind::Answer, b"garbage".to_vec()),
-            Self::Other => (number, FrameKind::Answer, other),
-            Self::None | Self::Cut | Self::Oversize | Self::Nonsense => {
+            Self::WrongType => (number, FrameKind::Answer, other),
+            Self::None | Self::Truncated | Self::Oversize | Self::BadKind => {
                 (number, FrameKind::Answer, answer)
             }
         };
@@ -134,9 +134,9 @@ impl ResponseFault {
         written.expect("small");
         match self {
             Self::Oversize => frame[0] = 0xff,
-            Self::Nonsense => frame[16] = 0xff,
-            Self::Cut => frame.truncate(frame.len() - 1),
-            Self::None | Self::Unasked | Self::Call | Self::Garbage | Self::Other => {}
+            Self::BadKind => frame[16] = 0xff,
+            Self::Truncated => frame.truncate(frame.len() - 1),
+            Self::None | Self::WrongNumber | Self::Call | Self::Garbage | Self::WrongType => {}
         }
         frame
     }
@@ -149,13 +149,13 @@ async fn an_invalid_response_fails_only_its_call() {
     let impostor = Impostor::with(settings).await;
     one.book.set(known([(two.id, two.known(impostor.address))]));
     for (fault, costs_connection) in [
-        (ResponseFault::Unasked, true),
+        (ResponseFault::WrongNumber, true),
         (ResponseFault::Oversize, true),
-        (ResponseFault::Nonsense, true),
+        (ResponseFault::BadKind, true),
         (ResponseFault::Call, true),
-        (ResponseFault::Cut, true),
+        (ResponseFault::Truncated, true),
         (ResponseFault::Garbage, false),
-        (ResponseFault::Other, false),
+        (ResponseFault::WrongType, false),
     ] {
         *impostor.fault.lock() = ResponseFault::None;
         one.poll(&two, "poll").await.expect("answered");
@@ -171,8 +171,8 @@ async fn an_invalid_response_fails_only_its_call() {
         );
         *impostor.fault.lock() = ResponseFault::None;
         one.poll(&two, "poll").await.expect("answered again");
-        let more = impostor.connections.load(Ordering::Relaxed) - before;
-        assert_eq!(more, usize::from(costs_connection), "{fault:?}");
+        let reconnects = impostor.connections.load(Ordering::Relaxed) - before;
+        assert_eq!(reconnects, usize::from(costs_connection), "{fault:?}");
     }
 }
 

@@ -79,7 +79,7 @@ async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
 }
 
 /// Changes a group as an operator.
-async fn change(consensus: &Consensus, priority: i32) {
+async fn change_group(consensus: &Consensus, priority: i32) {
     let put = Proposal::PutGroup(PutGroup {
         name: "edge".into(),
         revision: None,
@@ -108,7 +108,7 @@ async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
     for read in consensus.read_audit(head.first..=head.last).await {
-        let record = read.expect("readable").expect("there");
+        let record = read.expect("readable").expect("the record exists");
         assert!(previous.is_none_or(|hash| hash == record.previous));
         assert_eq!(record.hash, record.digest());
         previous = Some(record.hash);
@@ -123,7 +123,8 @@ async fn trim(
     node: NodeId,
     retention_ms: u64,
 ) -> Result<bool, ProposeError> {
-    let Some((first, count)) = due(consensus, retention_ms, &ExportProgress::default()).await
+    let Some((first, count)) =
+        next_expired(consensus, retention_ms, &ExportProgress::default()).await
     else {
         return Ok(false);
     };
@@ -141,13 +142,13 @@ fn old_records_are_dropped_and_the_chain_of_the_others_stays_whole_over_restarts
         let days = |days| WALL_MS + days * DAY_MS;
         let first = start(&kv, days(0)).await;
         for priority in 0..300 {
-            change(&first, priority).await;
+            change_group(&first, priority).await;
         }
         assert_eq!(trim(&first, NODE, 30 * DAY_MS).await, Ok(false));
         first.shutdown().await;
         let second = start(&kv, days(20)).await;
         assert_eq!(verify_chain(&second).await, (1, 300));
-        change(&second, 300).await;
+        change_group(&second, 300).await;
         assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&second).await, (1, 301));
         second.shutdown().await;
@@ -179,13 +180,13 @@ fn the_time_that_a_node_was_off_counts_for_deadlines() {
         let before = now_ms(&first);
         first.shutdown().await;
         let second = start(&kv, hours(6)).await;
-        let passed = now_ms(&second) - before;
-        assert!((3_600_000..3_600_500).contains(&passed), "{passed}");
+        let elapsed_ms = now_ms(&second) - before;
+        assert!((3_600_000..3_600_500).contains(&elapsed_ms), "{elapsed_ms}");
         second.shutdown().await;
         // The wall clock has gone backward.
         let third = start(&kv, hours(1)).await;
-        let passed = now_ms(&third) - before;
-        assert!((3_600_000..3_601_000).contains(&passed), "{passed}");
+        let elapsed_ms = now_ms(&third) - before;
+        assert!((3_600_000..3_601_000).contains(&elapsed_ms), "{elapsed_ms}");
         third.shutdown().await;
     });
 }

@@ -21,7 +21,7 @@ const FORGET_DEFAULT_MS: u64 = 604_800_000;
 const BARE_MAX_MS: u64 = 86_400_000;
 
 /// The time, in addition to the liveness TTL, that the agents of a dead node get to reconnect.
-const RETURN_MS: u64 = 30_000;
+const RECONNECT_GRACE_MS: u64 = 30_000;
 
 /// The minimum retention of an upload that no version uses.
 const STAGED_KEPT_MS: u64 = 3_600_000;
@@ -32,15 +32,15 @@ const DISPATCHES_WAITING_MAX: usize = DISPATCHES_MAX / 2;
 /// The configured retention rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetentionRules {
-    /// The retention of disconnected agents in fleet time: in general, and without a configuration
-    /// or label. `None` keeps them forever.
+    /// How long disconnected agents are kept, in fleet time. The second value applies to agents without a
+    /// configuration or label. `None` keeps all agents forever.
     forget: Option<(u64, u64)>,
     /// `dispatch.ownership_ttl_seconds`.
     ttl_ms: u64,
 }
 
 impl RetentionRules {
-    /// The rules of `agents.forget_after_seconds`, where `None` is the default and zero is never.
+    /// Creates the rules from `agents.forget_after_seconds`. `None` selects the default, and zero keeps agents forever.
     pub(crate) fn new(forget_after: Option<Duration>, ttl: Duration) -> Self {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let forget = match forget_after.map(ms) {
@@ -56,7 +56,7 @@ impl RetentionRules {
 
     /// The time that the agents of a dead node have to reconnect.
     fn reconnect_grace_ms(self) -> u64 {
-        self.ttl_ms.saturating_add(RETURN_MS)
+        self.ttl_ms.saturating_add(RECONNECT_GRACE_MS)
     }
 
     /// Returns the interval between passes: one minute, or less for short retention periods.
@@ -80,9 +80,9 @@ pub(super) enum RetentionStep {
 /// The position of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PassStage {
-    /// Agents after this one.
+    /// Scanning the agents after this UID.
     Agents(Option<InstanceUid>),
-    /// Configurations after this one.
+    /// Scanning the configurations after this name.
     Versions(Option<String>),
     Dispatches,
     Keys,
@@ -95,14 +95,14 @@ enum PassStage {
 pub(super) struct RetentionPlanner {
     rules: RetentionRules,
     exported: ExportProgress,
-    /// The time at which each ended epoch that still has sessions was first seen. Bounded by the
-    /// number of agents.
-    over: BTreeMap<(NodeId, Epoch), u64>,
+    /// Ended epochs that still have sessions, with the time at which each was first seen. The number of agents
+    /// bounds its size.
+    ended_epochs: BTreeMap<(NodeId, Epoch), u64>,
     /// The same map from the previous pass.
-    over_before: BTreeMap<(NodeId, Epoch), u64>,
+    previous_epochs: BTreeMap<(NodeId, Epoch), u64>,
     stage: PassStage,
     /// A proposal to repeat because it reached the row limit of an entry.
-    again: Option<Retention>,
+    repeat: Option<Retention>,
     /// A fleet time and the log index at that time. Uploads up to that index are at least that old.
     uploads: Option<(u64, u64)>,
 }
@@ -112,10 +112,10 @@ impl RetentionPlanner {
         Self {
             rules,
             exported,
-            over: BTreeMap::new(),
-            over_before: BTreeMap::new(),
+            ended_epochs: BTreeMap::new(),
+            previous_epochs: BTreeMap::new(),
             stage: PassStage::Over,
-            again: None,
+            repeat: None,
             uploads: None,
         }
     }
@@ -123,13 +123,13 @@ impl RetentionPlanner {
     /// Begins a pass.
     pub(super) fn begin(&mut self) {
         self.stage = PassStage::Agents(None);
-        self.again = None;
-        self.over_before = std::mem::take(&mut self.over);
+        self.repeat = None;
+        self.previous_epochs = std::mem::take(&mut self.ended_epochs);
     }
 
     /// Records that a proposal was applied. `more` means that it must be repeated.
     pub(super) fn record_applied(&mut self, removal: Retention, more: bool) {
-        self.again = more.then_some(removal);
+        self.repeat = more.then_some(removal);
     }
 
     /// Counts the finished deliveries that a proposal removed before they were known to be
@@ -153,7 +153,7 @@ impl RetentionPlanner {
 
     /// Advances the pass by one step.
     pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
-        if let Some(removal) = self.again.take() {
+        if let Some(removal) = self.repeat.take() {
             return RetentionStep::Propose(removal);
         }
         match std::mem::replace(&mut self.stage, PassStage::Over) {
@@ -248,9 +248,9 @@ impl RetentionPlanner {
     /// record that time for a restarted node.
     fn ended_ago_ms(&mut self, session: Session, now_ms: u64) -> u64 {
         let node_epoch = (session.node, session.epoch);
-        let before = self.over_before.get(&node_epoch).copied();
+        let before = self.previous_epochs.get(&node_epoch).copied();
         let first_ms = self
-            .over
+            .ended_epochs
             .entry(node_epoch)
             .or_insert(before.unwrap_or(now_ms));
         now_ms.saturating_sub(*first_ms)

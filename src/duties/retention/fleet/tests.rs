@@ -161,7 +161,7 @@ impl World {
         ConfigHash(hash)
     }
 
-    /// One pass, as the node does it.
+    /// Runs one pass in the same way as the duty.
     fn run_pass(&mut self) {
         self.planner.begin();
         for _ in 0..10_000 {
@@ -235,18 +235,18 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
     world.wait(40_000, 1_000);
     assert_eq!(world.entries, 0, "an agent may return to its node");
     world.wait(1_000, 1_000);
-    assert_eq!(world.entries, 1, "it did not");
+    assert_eq!(world.entries, 1, "the agent did not return");
     world.wait(DAY_MS - MINUTE_MS, MINUTE_MS);
     assert_eq!(world.fleet.agent_records_len(), 3);
     world.wait(2 * MINUTE_MS, MINUTE_MS);
     assert_eq!(world.fleet.agent_records_len(), 2);
     world.wait(6 * DAY_MS, HOUR_MS);
-    let left: Vec<_> = world
+    let remaining: Vec<_> = world
         .fleet
         .agent_records(None)
         .map(|agent| agent.uid)
         .collect();
-    assert_eq!(left, [uid(3)]);
+    assert_eq!(remaining, [uid(3)]);
 }
 
 #[test]

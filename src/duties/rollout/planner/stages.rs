@@ -78,7 +78,8 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
     }
 }
 
-/// Returns whether a pause or the change window holds back agents of a stage whose soak time began without them.
+/// Returns whether the current stage must run again. This is the case if its soak time has begun, but a pause or the
+/// change window still keeps some of its agents from receiving the version.
 fn must_reopen(input: &StagedInput<'_>) -> bool {
     let record = input.record;
     let is_stopped = record.state == RolloutState::Paused || record.held_until_ms.is_some();
@@ -89,8 +90,10 @@ fn must_reopen(input: &StagedInput<'_>) -> bool {
         })
 }
 
-/// Waits while the gates lack the results of agents that have just been offered the version, are on their way to
-/// another node, or are about to count as unhealthy or disconnected.
+/// Returns a decision to wait while the gates lack results.
+///
+/// Results are missing for agents that have just been offered the version, are moving to another node, or are about
+/// to count as unhealthy or disconnected.
 fn await_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
     let mut stages = input.census.stages.iter();
     if input.now_ms < deadline_ms

@@ -79,12 +79,12 @@ fn starts_with_ten_agents_and_doubles_when_all_confirm() {
 
 #[test]
 fn waits_for_outstanding_agents_and_for_the_pause() {
-    let one_waits = repeated(&[(CONFIRMED, 9), (WAITING, 391)]);
-    let waits = Decision::Wait {
+    let one_waiting = repeated(&[(CONFIRMED, 9), (WAITING, 391)]);
+    let waiting = Decision::Wait {
         until_ms: Some(TIMEOUT_MS),
         is_complete: false,
     };
-    assert_eq!(decide(&one_waits, 0, 10, SOON), waits);
+    assert_eq!(decide(&one_waiting, 0, 10, SOON), waiting);
     let fresh = decide(
         &repeated(&[(CONFIRMED, 10), (WAITING, 390)]),
         0,
@@ -131,11 +131,11 @@ fn agents_that_have_not_polled_are_not_awaited() {
         Decision::Wait { .. }
     ));
     let none = repeated(&[(NOT_POLLED, 400)]);
-    let waits = Decision::Wait {
+    let waiting = Decision::Wait {
         until_ms: Some(QUIET_MS),
         is_complete: false,
     };
-    assert_eq!(decide(&none, 0, 10, SOON), waits);
+    assert_eq!(decide(&none, 0, 10, SOON), waiting);
     assert_eq!(decide(&none, 0, 10, QUIET_MS), batch(20));
     let last = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
     assert!(matches!(
@@ -213,15 +213,18 @@ fn decide_first(statuses: &[MemberStatus], covered: u32, now_ms: u64) -> Decisio
     })
 }
 
-fn named(numbers: impl Iterator<Item = u128>) -> Decision {
+fn first_batch(numbers: impl Iterator<Item = u128>) -> Decision {
     let agents = numbers.map(|number| InstanceUid::from_u128(number * 10));
     Decision::Move(RolloutMove::FirstBatch(agents.collect()))
 }
 
 #[test]
 fn agents_are_named_until_one_confirms() {
-    assert_eq!(decide_first(&[WAITING; 400], 0, 0), named(1..=10));
-    assert_eq!(decide_first(&[WAITING; 5], 1, TIMEOUT_MS), named(1..=2));
+    assert_eq!(decide_first(&[WAITING; 400], 0, 0), first_batch(1..=10));
+    assert_eq!(
+        decide_first(&[WAITING; 5], 1, TIMEOUT_MS),
+        first_batch(1..=2)
+    );
     let confirmed = repeated(&[(CONFIRMED, 10), (WAITING, 390)]);
     assert_eq!(decide_first(&confirmed, 10, SOON), batch(20));
 }
@@ -230,7 +233,7 @@ fn agents_are_named_until_one_confirms() {
 fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
     assert_eq!(
         decide_first(&[NOT_POLLED; 400], 10, QUIET_MS),
-        named(1..=20)
+        first_batch(1..=20)
     );
     assert_eq!(
         decide_first(&[NOT_POLLED; 400], 80, QUIET_MS),
@@ -239,7 +242,7 @@ fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
     let one = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
     assert_eq!(
         decide_first(&one, 20, 0),
-        named([15].into_iter().chain(1..=9))
+        first_batch([15].into_iter().chain(1..=9))
     );
 }
 
@@ -278,8 +281,8 @@ proptest! {
                 prop_assert!(size > reached && size <= (2 * reached).max(FIRST_BATCH + reached * usize::from(added.is_empty())));
                 prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
                 let none_polled = !added.is_empty() && added.iter().all(|status| *status == NOT_POLLED);
-                let earned = has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
-                prop_assert!(earned || reached == 0, "{:?}", batch);
+                let is_justified = has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
+                prop_assert!(is_justified || reached == 0, "{:?}", batch);
                 prop_assert!(has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);
             }
             Decision::Move(RolloutMove::Settle) => {

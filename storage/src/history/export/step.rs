@@ -22,9 +22,9 @@ pub struct ExportLimits {
     pub events: usize,
     /// Maximum bytes of the events and documents in a batch. One event may exceed it.
     pub bytes: usize,
-    /// Events that are merged into one write of the latest state.
+    /// Number of events that are merged into one write of the latest state.
     pub latest_events: u64,
-    /// Steps after which the latest state of a stream is written even if fewer events wait for it.
+    /// Number of steps after which the latest state of a stream is written, even if fewer events are pending.
     pub latest_steps: u32,
 }
 
@@ -56,7 +56,7 @@ pub struct ExportStep {
 struct StreamState {
     cursors: Cursors,
     /// Steps since the latest state fell behind the events.
-    waited: u32,
+    lagging_steps: u32,
 }
 
 /// Exports a spool into a sink.
@@ -95,7 +95,7 @@ impl Exporter {
     /// Makes the next steps write the latest state of all streams, even if few events wait for it.
     pub fn settle(&mut self) {
         for state in self.stream_states.values_mut() {
-            state.waited = self.limits.latest_steps;
+            state.lagging_steps = self.limits.latest_steps;
         }
     }
 
@@ -157,7 +157,10 @@ impl Exporter {
         }
         self.record_cursor(spool, stream, cursors.events)?;
         spool.sent(stream.id, cursors.events)?;
-        Ok(StreamState { cursors, waited: 0 })
+        Ok(StreamState {
+            cursors,
+            lagging_steps: 0,
+        })
     }
 
     /// Sends one batch of a stream, with events or the latest state. Returns whether there was anything to do.
@@ -170,18 +173,18 @@ impl Exporter {
     ) -> Result<bool, SinkError> {
         let is_sent = self.send_events(spool, sink, stream, state).await?;
         let lag = state.cursors.events.saturating_sub(state.cursors.latest);
-        state.waited = match lag {
+        state.lagging_steps = match lag {
             0 => 0,
-            _ => state.waited.saturating_add(1),
+            _ => state.lagging_steps.saturating_add(1),
         };
         let is_stream_finished = !is_sent && stream.id != spool.current().id;
         let is_due = lag > 0
             && (is_stream_finished
                 || lag >= self.limits.latest_events
-                || state.waited >= self.limits.latest_steps);
+                || state.lagging_steps >= self.limits.latest_steps);
         if is_due {
             self.send_latest(spool, sink, stream, state).await?;
-            state.waited = 0;
+            state.lagging_steps = 0;
         }
         let done = state.cursors.events.min(state.cursors.latest);
         let trimmed = spool.trim(stream.id, done)?;
@@ -233,7 +236,7 @@ impl Exporter {
         self.unreported += numbers.filter(|seq| *seq <= cursor).count() as u64;
         spool.sent(stream.id, cursor)?;
         state.cursors.events = cursor;
-        check_moved(from, cursor)?;
+        ensure_cursor_moved(from, cursor)?;
         Ok(true)
     }
 
@@ -271,7 +274,7 @@ impl Exporter {
             documents: &[],
         };
         state.cursors.latest = sink.write_latest(batch).await?;
-        check_moved(from, state.cursors.latest)
+        ensure_cursor_moved(from, state.cursors.latest)
     }
 
     /// Returns the last event of each agent and kind after the cursor of the latest state, sorted by number, and the
@@ -297,7 +300,7 @@ impl Exporter {
                 bytes += keep_newer(&mut latest, spooled);
             }
             if at == before {
-                // the remaining events up to there were removed by a rule
+                // the remaining events up to the events cursor were already removed
                 at = cursors.events;
                 break;
             }
@@ -323,7 +326,7 @@ fn keep_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, spooled:
 }
 
 /// Fails if the cursor did not move, because the export would otherwise repeat the batch forever.
-fn check_moved(from: u64, cursor: u64) -> Result<(), SinkError> {
+fn ensure_cursor_moved(from: u64, cursor: u64) -> Result<(), SinkError> {
     if cursor == from {
         return Err(format!("the sink did not move its cursor from {from}").into());
     }

@@ -92,11 +92,11 @@ impl<'a> SpoolBatch<'a> {
     }
 
     /// Returns whether a document is stored.
-    pub(super) fn is_kept(&mut self, hash: BodyHash) -> io::Result<bool> {
+    pub(super) fn is_stored(&mut self, hash: BodyHash) -> io::Result<bool> {
         Ok(self.refs(hash)?.bytes.is_some())
     }
 
-    /// Returns the size of a document if one event is its only reference.
+    /// Returns the size of a document if exactly one event refers to it.
     pub(super) fn freed_bytes(&mut self, hash: BodyHash) -> io::Result<Option<usize>> {
         let ref_count = self.refs(hash)?;
         let bytes = ref_count.bytes.filter(|_| ref_count.events == 1);
@@ -145,7 +145,7 @@ impl<'a> SpoolBatch<'a> {
         let time = keys::time(event.at_ms, located.location);
         self.ops.push(Op::Remove(time));
         self.totals.events = self.totals.events.saturating_sub(1);
-        self.forget_bytes(EVENT_BYTES + located.bytes as u64);
+        self.subtract_bytes(EVENT_BYTES + located.bytes as u64);
         let Some(hash) = event.document else {
             return Ok(());
         };
@@ -153,13 +153,13 @@ impl<'a> SpoolBatch<'a> {
         ref_count.events = ref_count.events.saturating_sub(1);
         if let (0, Some(bytes)) = (ref_count.events, ref_count.bytes) {
             parts::remove(&*self.spool.kv, &mut self.ops, &keys::document(hash))?;
-            self.forget_bytes(DOCUMENT_BYTES + u64::from(bytes));
+            self.subtract_bytes(DOCUMENT_BYTES + u64::from(bytes));
         }
         self.set_refs(hash, ref_count);
         Ok(())
     }
 
-    fn forget_bytes(&mut self, bytes: u64) {
+    fn subtract_bytes(&mut self, bytes: u64) {
         self.totals.bytes = self.totals.bytes.saturating_sub(bytes);
     }
 

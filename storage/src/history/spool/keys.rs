@@ -46,7 +46,7 @@ pub(super) struct EventLocation {
 }
 
 /// Returns the range of all keys with a prefix.
-fn all(prefix: u8) -> (Vec<u8>, Vec<u8>) {
+fn prefix_range(prefix: u8) -> (Vec<u8>, Vec<u8>) {
     (vec![prefix], vec![prefix + 1])
 }
 
@@ -62,18 +62,18 @@ fn key(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
 
 /// Reads numbers from the front of a key or value.
 struct KeyReader<'a> {
-    left: &'a [u8],
+    rest: &'a [u8],
 }
 
 impl KeyReader<'_> {
     fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let (reader, left) = self.left.split_first_chunk().ok_or_else(damaged)?;
-        self.left = left;
-        Ok(*reader)
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(damaged)?;
+        self.rest = rest;
+        Ok(*bytes)
     }
 
     fn end(&self) -> io::Result<()> {
-        match self.left {
+        match self.rest {
             [] => Ok(()),
             _ => Err(damaged()),
         }
@@ -88,7 +88,7 @@ fn damaged() -> io::Error {
 }
 
 pub(super) fn heads() -> (Vec<u8>, Vec<u8>) {
-    all(HEADS)
+    prefix_range(HEADS)
 }
 
 pub(super) fn head(ordinal: u32) -> Vec<u8> {
@@ -98,7 +98,7 @@ pub(super) fn head(ordinal: u32) -> Vec<u8> {
 /// Returns the ordinal in the key of a stream header or of an export position.
 pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
     let mut reader = KeyReader {
-        left: key.get(1..).unwrap_or_default(),
+        rest: key.get(1..).unwrap_or_default(),
     };
     let ordinal = u32::from_be_bytes(reader.take()?);
     reader.end().map(|()| ordinal)
@@ -113,13 +113,13 @@ pub(super) fn id_value(ordinal: u32) -> Vec<u8> {
 }
 
 pub(super) fn id_ordinal(value: &[u8]) -> io::Result<u32> {
-    let mut reader = KeyReader { left: value };
+    let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
     reader.end().map(|()| ordinal)
 }
 
 pub(super) fn events() -> (Vec<u8>, Vec<u8>) {
-    all(EVENTS)
+    prefix_range(EVENTS)
 }
 
 /// Returns the key of an event. It sorts before all parts of the event.
@@ -138,7 +138,7 @@ pub(super) fn events_end(ordinal: u32) -> Vec<u8> {
 /// Returns the location in an event's key, with or without a part number at the end.
 pub(super) fn event_location(key: &[u8]) -> io::Result<EventLocation> {
     let mut reader = KeyReader {
-        left: key.get(1..).unwrap_or_default(),
+        rest: key.get(1..).unwrap_or_default(),
     };
     Ok(EventLocation {
         ordinal: u32::from_be_bytes(reader.take()?),
@@ -148,7 +148,7 @@ pub(super) fn event_location(key: &[u8]) -> io::Result<EventLocation> {
 
 /// Returns the range of the index by agent.
 pub(super) fn agents() -> (Vec<u8>, Vec<u8>) {
-    all(AGENTS)
+    prefix_range(AGENTS)
 }
 
 /// Returns the stored number of a kind: its index in [`EventKind::ALL`].
@@ -199,7 +199,7 @@ pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
 
 pub(super) fn agent_position(key: &[u8]) -> io::Result<Position> {
     let mut reader = KeyReader {
-        left: &key[agent_group(key)?.len()..],
+        rest: &key[agent_group(key)?.len()..],
     };
     Ok(Position {
         at_ms: !u64::from_be_bytes(reader.take()?),
@@ -213,7 +213,7 @@ pub(super) fn agent_value(ordinal: u32, fence: Fence) -> Vec<u8> {
 }
 
 pub(super) fn agent_numbers(value: &[u8]) -> io::Result<(u32, Fence)> {
-    let mut reader = KeyReader { left: value };
+    let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
     let fence = Fence(u64::from_be_bytes(reader.take()?));
     reader.end().map(|()| (ordinal, fence))
@@ -231,12 +231,12 @@ pub(super) fn times(before_ms: u64) -> (Vec<u8>, Vec<u8>) {
 
 /// Returns the range of all events, in the order of their times.
 pub(super) fn all_times() -> (Vec<u8>, Vec<u8>) {
-    all(TIMES)
+    prefix_range(TIMES)
 }
 
 pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, EventLocation)> {
     let mut reader = KeyReader {
-        left: key.get(1..).unwrap_or_default(),
+        rest: key.get(1..).unwrap_or_default(),
     };
     let at_ms = u64::from_be_bytes(reader.take()?);
     let location = EventLocation {
@@ -271,9 +271,9 @@ impl DocumentRefs {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut reader = KeyReader { left: value };
+        let mut reader = KeyReader { rest: value };
         let events = u64::from_be_bytes(reader.take()?);
-        if reader.left.is_empty() {
+        if reader.rest.is_empty() {
             return Ok(Self {
                 events,
                 bytes: None,
@@ -284,7 +284,7 @@ impl DocumentRefs {
     }
 }
 
-/// Size and number of all events. Every batch updates them, so that a start need not count.
+/// Size and number of all events. Every batch updates them, so that opening the spool need not count events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub(super) bytes: u64,
@@ -297,7 +297,7 @@ impl Totals {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut reader = KeyReader { left: value };
+        let mut reader = KeyReader { rest: value };
         let bytes = u64::from_be_bytes(reader.take()?);
         let events = u64::from_be_bytes(reader.take()?);
         reader.end().map(|()| Self { bytes, events })
@@ -308,9 +308,9 @@ impl Totals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SentCursor {
     /// The sink has all events up to here.
-    pub(super) surely: u64,
+    pub(super) confirmed: u64,
     /// The sink may have the events up to here.
-    pub(super) perhaps: u64,
+    pub(super) attempted: u64,
 }
 
 pub(super) fn sent(ordinal: u32) -> Vec<u8> {
@@ -318,18 +318,21 @@ pub(super) fn sent(ordinal: u32) -> Vec<u8> {
 }
 
 pub(super) fn all_sent() -> (Vec<u8>, Vec<u8>) {
-    all(SENT)
+    prefix_range(SENT)
 }
 
 impl SentCursor {
     pub(super) fn value(self) -> Vec<u8> {
-        [self.surely.to_be_bytes(), self.perhaps.to_be_bytes()].concat()
+        [self.confirmed.to_be_bytes(), self.attempted.to_be_bytes()].concat()
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut reader = KeyReader { left: value };
-        let surely = u64::from_be_bytes(reader.take()?);
-        let perhaps = u64::from_be_bytes(reader.take()?);
-        reader.end().map(|()| Self { surely, perhaps })
+        let mut reader = KeyReader { rest: value };
+        let confirmed = u64::from_be_bytes(reader.take()?);
+        let attempted = u64::from_be_bytes(reader.take()?);
+        reader.end().map(|()| Self {
+            confirmed,
+            attempted,
+        })
     }
 }

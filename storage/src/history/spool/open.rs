@@ -55,7 +55,7 @@ pub struct Spool {
     pub(super) limits: SpoolLimits,
     pub(super) current: Stream,
     pub(super) ordinal: u32,
-    /// The last number that survives a crash.
+    /// The number of the last event of the current stream that survives a crash.
     pub(super) flushed: AtomicU64,
     /// State that changes with the store. Every change of the store holds the lock, because counts and totals are
     /// read and written back.
@@ -67,7 +67,7 @@ pub struct Spool {
 /// State that changes with the store.
 #[derive(Debug)]
 pub(super) struct WriteState {
-    /// The last number of the current stream.
+    /// The number of the last event appended to the current stream.
     pub(super) appended: u64,
     /// How often events were removed.
     pub(super) removals: u64,
@@ -143,7 +143,7 @@ impl Spool {
         Ok(streams)
     }
 
-    /// Returns the last flushed number of the current stream.
+    /// Returns the number of the last flushed event of the current stream.
     pub fn flushed(&self) -> u64 {
         self.flushed.load(Ordering::Acquire)
     }
@@ -212,8 +212,8 @@ impl Spool {
         value.map(|value| keys::id_ordinal(&value)).transpose()
     }
 
-    /// Returns the last readable number of a stream: the last flushed one of the current stream, no limit for earlier
-    /// streams.
+    /// Returns the highest event number that may be read from a stream. The current stream is readable up to its last
+    /// flush; earlier streams have no limit.
     pub(super) fn readable(&self, ordinal: u32) -> u64 {
         if ordinal == self.ordinal {
             self.flushed()

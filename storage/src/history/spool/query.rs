@@ -25,7 +25,7 @@ struct IndexCursor {
     kind: EventKind,
     from: Vec<u8>,
     to: Vec<u8>,
-    read: VecDeque<(Position, u32)>,
+    buffered: VecDeque<(Position, u32)>,
 }
 
 impl IndexCursor {
@@ -46,13 +46,13 @@ impl IndexCursor {
             // no event is older than the smallest time
             from: from.map_or_else(|| to.clone(), |from| from.max(below.unwrap_or_default())),
             to,
-            read: VecDeque::new(),
+            buffered: VecDeque::new(),
         }
     }
 
     /// Returns the next entry without consuming it.
     fn peek(&mut self, spool: &Spool) -> io::Result<Option<Position>> {
-        if self.read.is_empty() && self.from < self.to {
+        if self.buffered.is_empty() && self.from < self.to {
             let page = spool.kv.range(&self.from, &self.to, INDEX_READ_ENTRIES)?;
             match page.last() {
                 Some((last, _)) if page.len() == INDEX_READ_ENTRIES => {
@@ -62,10 +62,11 @@ impl IndexCursor {
             }
             for (key, value) in page {
                 let (ordinal, _) = keys::agent_numbers(&value)?;
-                self.read.push_back((keys::agent_position(&key)?, ordinal));
+                self.buffered
+                    .push_back((keys::agent_position(&key)?, ordinal));
             }
         }
-        Ok(self.read.front().map(|(position, _)| *position))
+        Ok(self.buffered.front().map(|(position, _)| *position))
     }
 }
 
@@ -75,15 +76,15 @@ fn next_location(
     kinds: &mut [IndexCursor],
 ) -> io::Result<Option<(EventKind, Position, u32)>> {
     let mut newest: Option<(Position, usize)> = None;
-    for (at, locations) in kinds.iter_mut().enumerate() {
-        if let Some(position) = locations.peek(spool)? {
+    for (at, cursor) in kinds.iter_mut().enumerate() {
+        if let Some(position) = cursor.peek(spool)? {
             newest = newest.max(Some((position, at)));
         }
     }
     let next = newest.and_then(|(_, at)| {
-        let locations = &mut kinds[at];
-        let (position, ordinal) = locations.read.pop_front()?;
-        Some((locations.kind, position, ordinal))
+        let cursor = &mut kinds[at];
+        let (position, ordinal) = cursor.buffered.pop_front()?;
+        Some((cursor.kind, position, ordinal))
     });
     Ok(next)
 }

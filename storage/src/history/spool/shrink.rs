@@ -15,10 +15,10 @@ use crate::kv::Op;
 /// Selects the events to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShrinkPolicy {
-    /// The last event of each agent and kind, by fence, then time, as long as that is enough. Suits a queue to a
-    /// sink, whose latest state is then correct.
+    /// Keeps the last event of each agent and kind (by fence, then time), unless the spool is still too large then.
+    /// Suits a queue to a sink, because the latest state in the sink stays correct.
     Collapse,
-    /// The newest events. Suits a history that users read.
+    /// Removes the oldest events first. Suits a history that users read.
     Oldest,
 }
 
@@ -36,7 +36,9 @@ pub struct ShrinkResult {
     pub more: bool,
 }
 
-/// The state of shrinking. It starts above the limit and ends an eighth below it, so that a full spool does not scan
+/// The progress of shrinking.
+///
+/// Shrinking starts when the spool exceeds its limit and stops at 7/8 of the limit, so that a full spool does not scan
 /// all events for each new one.
 #[derive(Debug, Default)]
 pub(super) enum ShrinkState {
@@ -77,7 +79,7 @@ impl RemovedCounts {
     fn count(writer: &WriteState, candidates: &[RemovalCandidate]) -> Self {
         let is_lost = |candidate: &&RemovalCandidate| {
             let sent = writer.sent.get(&candidate.location.ordinal);
-            sent.is_none_or(|sent| candidate.location.seq > sent.surely)
+            sent.is_none_or(|sent| candidate.location.seq > sent.confirmed)
         };
         let lost = candidates.iter().filter(is_lost).count() as u64;
         Self {
@@ -97,7 +99,7 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn sending(&self, stream: StreamId, upto: u64) -> io::Result<()> {
-        self.note_sent(stream, |sent| sent.perhaps = sent.perhaps.max(upto))?;
+        self.note_sent(stream, |sent| sent.attempted = sent.attempted.max(upto))?;
         self.flush().map(drop)
     }
 
@@ -109,8 +111,8 @@ impl Spool {
     pub fn sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
         self.note_sent(stream, |sent| {
             *sent = SentCursor {
-                surely: upto,
-                perhaps: upto,
+                confirmed: upto,
+                attempted: upto,
             };
         })
     }
@@ -276,5 +278,5 @@ fn in_doubt(writer: &WriteState, location: EventLocation) -> bool {
     writer
         .sent
         .get(&location.ordinal)
-        .is_some_and(|sent| location.seq > sent.surely && location.seq <= sent.perhaps)
+        .is_some_and(|sent| location.seq > sent.confirmed && location.seq <= sent.attempted)
 }

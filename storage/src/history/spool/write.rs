@@ -35,7 +35,7 @@ impl Spool {
             let sealed = encode(EnvelopeKind::SpooledEvent, event)?;
             let mut document = None;
             if let Some(hash) = event.document
-                && !change.is_kept(hash)?
+                && !change.is_stored(hash)?
             {
                 document = documents.get(&hash).copied();
             }

@@ -8,12 +8,12 @@ use super::super::rows::access::BROWSER_CHANGES;
 use super::super::rows::rollouts::ROLLOUT_STATES;
 use super::{hash, uid};
 
-pub(super) fn bounds() -> Vec<Proposal> {
-    let mut all = vec![Proposal::SetLabels(SetLabels {
+pub(super) fn agents_and_retention() -> Vec<Proposal> {
+    let mut proposals = vec![Proposal::SetLabels(SetLabels {
         agent: uid(1),
         labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
     })];
-    all.extend([None, Some(Fence(300))].map(|fence| Proposal::ForgetAgent {
+    proposals.extend([None, Some(Fence(300))].map(|fence| Proposal::ForgetAgent {
         agent: uid(1),
         fence,
     }));
@@ -34,8 +34,8 @@ pub(super) fn bounds() -> Vec<Proposal> {
             until_index: 70_000,
         },
     ];
-    all.extend(retention.map(Proposal::Retention));
-    all.push(Proposal::CreateVersionAfter {
+    proposals.extend(retention.map(Proposal::Retention));
+    proposals.push(Proposal::CreateVersionAfter {
         newest: 7,
         version: CreateVersion {
             configuration: "conf".into(),
@@ -44,7 +44,7 @@ pub(super) fn bounds() -> Vec<Proposal> {
             comment: "why".into(),
         },
     });
-    all
+    proposals
 }
 
 pub(super) fn rollouts() -> Vec<Proposal> {
@@ -57,7 +57,7 @@ pub(super) fn rollouts() -> Vec<Proposal> {
         members: 300,
     };
     let first_batch = RolloutMove::FirstBatch(vec![uid(1), uid(2)]);
-    let mut all: Vec<_> = [window, RolloutMove::Settle, count, first_batch]
+    let mut proposals: Vec<_> = [window, RolloutMove::Settle, count, first_batch]
         .map(|to| {
             Proposal::MoveRollout(MoveRollout {
                 group: "edge".into(),
@@ -66,7 +66,7 @@ pub(super) fn rollouts() -> Vec<Proposal> {
             })
         })
         .into();
-    all.extend([
+    proposals.extend([
         Proposal::ForgetFailures(ForgetFailures {
             hash: hash(1),
             agents: vec![uid(1), uid(2)],
@@ -86,7 +86,7 @@ pub(super) fn rollouts() -> Vec<Proposal> {
             },
         },
     ]);
-    all
+    proposals
 }
 
 pub(super) fn records() -> Vec<Proposal> {
@@ -107,18 +107,19 @@ pub(super) fn records() -> Vec<Proposal> {
             disconnected: 6,
         }],
     });
-    let orders = [
+    let commands = [
         RolloutCommand::Pause,
         RolloutCommand::Resume,
         RolloutCommand::RollBack,
     ];
-    let mut all = vec![
+    let mut proposals = vec![
         Proposal::NoteRollouts(notes.into()),
         Proposal::DeleteConfiguration {
             name: "conf".into(),
         },
     ];
-    all.extend(orders.map(|to| Proposal::SteerRollout { rollout, to }));
-    all.extend(BROWSER_CHANGES.map(|change| Proposal::ChangeBrowserSessions("id".into(), change)));
-    all
+    proposals.extend(commands.map(|to| Proposal::SteerRollout { rollout, to }));
+    proposals
+        .extend(BROWSER_CHANGES.map(|change| Proposal::ChangeBrowserSessions("id".into(), change)));
+    proposals
 }

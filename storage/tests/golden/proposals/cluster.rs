@@ -118,11 +118,11 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
         dispatch: DispatchId(7),
     };
     for once in [by_operator(cancel.clone()), under_lease(cancel)] {
-        let bytes = encode(EnvelopeKind::LogEntry, &entry(once.clone())).expect("small");
-        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("ours");
+        let bytes = encode(EnvelopeKind::LogEntry, &entry(once.clone())).expect("encodes");
+        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("decodes");
         assert_eq!(read.proposal, once);
         for twice in [by_operator(once.clone()), under_lease(once.clone())] {
-            let bytes = encode(EnvelopeKind::LogEntry, &entry(twice)).expect("small");
+            let bytes = encode(EnvelopeKind::LogEntry, &entry(twice)).expect("encodes");
             assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }
         // a rejected entry does not affect the next one

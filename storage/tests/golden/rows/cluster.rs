@@ -93,14 +93,14 @@ pub(super) fn rows() -> Vec<Row> {
 
 /// Returns rows that feature level 3 introduced.
 pub(super) fn members() -> Vec<Row> {
-    let asked = IdempotencyRow {
+    let transfer_outcome = IdempotencyRow {
         digest: [1; 32],
         outcome: Outcome::LeaderAsked { term: 300 },
         index: 2,
         at_ms: 3,
     };
     vec![
-        Row::Idempotency(Arc::new(asked)),
+        Row::Idempotency(Arc::new(transfer_outcome)),
         Row::MemberNote(Arc::new(MemberNote::Held)),
         Row::MemberNote(Arc::new(MemberNote::Removed {
             key: [7; 32],
@@ -144,7 +144,7 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
         Row::JoinToken(Arc::new(token)),
         Row::ClusterHead(Arc::new(head)),
     ] {
-        let bytes = encode(EnvelopeKind::Row, &row).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &row).expect("encodes");
         assert!(bytes.len() <= 4096, "{}", bytes.len());
     }
 }

@@ -53,7 +53,10 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
         ..peer(0, 2)
     };
     assert_eq!(log.outcome(redeem("a", moved)), joined(2));
-    assert_eq!(&*log.fleet.peer(SECOND).expect("known").address, "other:1");
+    assert_eq!(
+        &*log.fleet.peer(SECOND).expect("the peer exists").address,
+        "other:1"
+    );
     assert_eq!(log.fleet.cluster_head().next_node, 3);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 3))),
@@ -62,7 +65,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
     );
     assert_eq!(
         log.outcome(redeem("a", peer(0, 4))),
-        refused(Rejection::JoinTokenSpent)
+        rejected(Rejection::JoinTokenSpent)
     );
     log.at(1_000);
     assert_eq!(
@@ -70,7 +73,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
         joined(2),
         "a member can repeat its request"
     );
-    let token = log.fleet.join_tokens().next().expect("kept");
+    let token = log.fleet.join_tokens().next().expect("the token is kept");
     assert_eq!(token.redeemed, [([2; 32], NodeId(2)), ([3; 32], NodeId(3))]);
     assert_eq!(&*token.created_by, "somebody");
 }
@@ -79,7 +82,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
 fn an_unknown_or_expired_token_changes_nothing() {
     let mut log = Log::with_token(2, 1_000);
     let before = log.fleet.clone();
-    let unknown = refused(Rejection::JoinTokenUnknown);
+    let unknown = rejected(Rejection::JoinTokenUnknown);
     assert_eq!(log.outcome(redeem("b", peer(0, 2))), unknown);
     assert_eq!(
         log.outcome(redeem("b", peer(0, 1))),
@@ -94,13 +97,13 @@ fn an_unknown_or_expired_token_changes_nothing() {
         level: 1,
         current: FEATURE_LEVEL,
     };
-    assert_eq!(log.outcome(redeem("a", old)), refused(low));
+    assert_eq!(log.outcome(redeem("a", old)), rejected(low));
     for id in [1, 9] {
-        let conflict = refused(Rejection::PeerKeyTaken(NODE));
+        let conflict = rejected(Rejection::PeerKeyTaken(NODE));
         let expected = if id == 1 { joined(1) } else { conflict };
         assert_eq!(log.outcome(redeem("a", peer(id, 1))), expected);
     }
-    let conflict = refused(Rejection::NodeIdTaken(NODE));
+    let conflict = rejected(Rejection::NodeIdTaken(NODE));
     assert_eq!(log.outcome(redeem("a", peer(1, 2))), conflict);
     let beyond = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
     assert!(matches!(beyond, Outcome::Rejected(Rejection::TooLarge(_))));
@@ -108,7 +111,7 @@ fn an_unknown_or_expired_token_changes_nothing() {
     log.at(1_000);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
-        refused(Rejection::JoinTokenExpired)
+        rejected(Rejection::JoinTokenExpired)
     );
 }
 
@@ -122,7 +125,7 @@ fn a_token_expires_by_deadline_time() {
     assert_eq!(log.fleet.meta().time_ms, 0);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
-        refused(Rejection::JoinTokenExpired)
+        rejected(Rejection::JoinTokenExpired)
     );
 }
 
@@ -137,7 +140,7 @@ fn a_requested_id_is_assigned_only_once() {
     );
     assert_eq!(
         log.outcome(redeem("a", peer(3, 4))),
-        refused(Rejection::NodeIdTaken(NodeId(3)))
+        rejected(Rejection::NodeIdTaken(NodeId(3)))
     );
     assert_eq!(log.outcome(redeem("a", peer(0, 4))), joined(4));
     assert_eq!(log.remove(4), Outcome::Done);
@@ -148,7 +151,7 @@ fn a_requested_id_is_assigned_only_once() {
     );
     assert_eq!(
         log.outcome(redeem("a", peer(4, 6))),
-        refused(Rejection::NodeIdTaken(NodeId(4)))
+        rejected(Rejection::NodeIdTaken(NodeId(4)))
     );
 }
 
@@ -158,11 +161,11 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
     log.outcome(redeem("a", peer(0, 2)));
     let epoch = log.register(SECOND);
     log.tick(&[]);
-    let fence = log.acquired("rollout", SECOND);
+    let fence = log.acquire_ok("rollout", SECOND);
     let claimed = log.outcome(batch(SECOND, epoch, 1, vec![claim(1, None)]));
     assert!(matches!(claimed, Outcome::Batch(_)));
     assert_eq!(log.remove(2), Outcome::Done);
-    let agent = log.fleet.agent_record(uid(1)).expect("known");
+    let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
     assert!(agent.session.is_some() && !log.fleet.session_valid(agent));
     assert!(log.fleet.liveness(SECOND).is_none() && log.fleet.peer(SECOND).is_none());
     assert!(!log.fleet.holds("rollout", fence));
@@ -172,10 +175,10 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
     };
     assert_eq!(
         log.acquire("rollout", NODE),
-        refused(busy),
+        rejected(busy),
         "its epoch is checked separately"
     );
-    let gone = refused(Rejection::UnknownNode(SECOND));
+    let unknown_node = rejected(Rejection::UnknownNode(SECOND));
     let text: Arc<str> = "node".into();
     let again = Proposal::RegisterNode(RegisterNode {
         node: SECOND,
@@ -184,33 +187,39 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
         opamp_address: text.clone(),
         admin_address: text,
     });
-    assert_eq!(log.outcome(again), gone);
-    assert_eq!(log.outcome(Proposal::PutPeer { peer: peer(2, 2) }), gone);
-    assert_eq!(log.remove(2), gone);
+    assert_eq!(log.outcome(again), unknown_node);
+    assert_eq!(
+        log.outcome(Proposal::PutPeer { peer: peer(2, 2) }),
+        unknown_node
+    );
+    assert_eq!(log.remove(2), unknown_node);
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
-    assert_eq!(Fleet::load(rows).expect("a fleet"), log.fleet);
+    assert_eq!(
+        Fleet::load(rows).expect("the rows can be loaded"),
+        log.fleet
+    );
 }
 
 #[test]
 fn removed_ids_stay_reserved() {
     let mut log = Log::with_token(1, 1_000);
-    let many = REMOVED_MAX as u64 + 10;
-    for node in 2..2 + many {
+    let node_count = REMOVED_MAX as u64 + 10;
+    for node in 2..2 + node_count {
         log.register(NodeId(node));
         assert_eq!(log.remove(node), Outcome::Done);
     }
     let head = log.fleet.cluster_head().clone();
     assert_eq!((head.removed.len(), head.removed_below), (REMOVED_MAX, 11));
-    for node in [2, 11, 12, 1 + many] {
-        let conflict = refused(Rejection::NodeIdTaken(NodeId(node)));
+    for node in [2, 11, 12, 1 + node_count] {
+        let conflict = rejected(Rejection::NodeIdTaken(NodeId(node)));
         assert_eq!(log.outcome(redeem("a", peer(node, 2))), conflict);
     }
     assert!(
         !log.fleet.is_removed(NODE),
         "a lower id of a current node is kept"
     );
-    assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2 + many));
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2 + node_count));
 }
 
 #[test]
@@ -220,14 +229,14 @@ fn node_keys_can_be_rotated_and_are_unique() {
     let put = |peer| Proposal::PutPeer { peer };
     assert_eq!(
         log.outcome(put(peer(2, 1))),
-        refused(Rejection::PeerKeyTaken(NODE))
+        rejected(Rejection::PeerKeyTaken(NODE))
     );
     let applied = log.apply(put(peer(2, 7)));
     assert_eq!(applied.effects, [Effect::PeersChanged]);
     assert_eq!(log.fleet.peer_with_key(&[7; 32]), Some(SECOND));
     assert_eq!(log.fleet.peer_with_key(&[2; 32]), None);
     assert_eq!(log.apply(put(peer(2, 7))).effects, [], "nothing changed");
-    let spent = refused(Rejection::JoinTokenSpent);
+    let spent = rejected(Rejection::JoinTokenSpent);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
         spent,
@@ -260,7 +269,7 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
     log.at(1_000);
     assert_eq!(
         log.outcome(create("t1", 1)),
-        refused(Rejection::TokenExists("t1".into()))
+        rejected(Rejection::TokenExists("t1".into()))
     );
     assert_eq!(
         log.outcome(create("more", 1)),
@@ -269,7 +278,7 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
     assert_eq!(log.fleet.join_tokens().count(), JOIN_TOKENS_MAX);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
-        refused(Rejection::JoinTokenUnknown)
+        rejected(Rejection::JoinTokenUnknown)
     );
 }
 
@@ -306,13 +315,16 @@ fn joins_and_removals_leave_records() {
         "a repeated join leaves no record"
     );
     log.register(SECOND);
-    let gone = record(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
-    assert_eq!((&*gone.action, &*gone.actor), ("node.remove", "somebody"));
+    let removal = record(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
     assert_eq!(
-        &*gone.before,
+        (&*removal.action, &*removal.actor),
+        ("node.remove", "somebody")
+    );
+    assert_eq!(
+        &*removal.before,
         "{\"address\":\"host:4322\",\"name\":\"node\"}"
     );
-    assert_eq!(gone.previous, join_record.hash);
+    assert_eq!(removal.previous, join_record.hash);
 }
 
 #[test]
@@ -330,25 +342,28 @@ fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
     };
     log.outcome(Proposal::PutPeer { peer: old });
     let set = |level| Proposal::SetFeatureLevel { level }.by_operator("".into());
-    let high = |level, highest| refused(Rejection::LevelTooHigh { level, highest });
-    assert_eq!(log.outcome(set(2)), high(2, 1));
+    let too_high = |level, highest| rejected(Rejection::LevelTooHigh { level, highest });
+    assert_eq!(log.outcome(set(2)), too_high(2, 1));
     log.outcome(Proposal::PutPeer { peer: peer(1, 1) });
-    let risen = log.apply(set(2));
-    assert_eq!((risen.outcome, risen.puts.len()), (Outcome::Done, 1));
-    let same = log.apply(set(2));
-    assert_eq!((same.outcome, same.puts.len()), (Outcome::Done, 0));
-    let low = Rejection::LevelTooLow {
+    let raised = log.apply(set(2));
+    assert_eq!((raised.outcome, raised.puts.len()), (Outcome::Done, 1));
+    let unchanged = log.apply(set(2));
+    assert_eq!(
+        (unchanged.outcome, unchanged.puts.len()),
+        (Outcome::Done, 0)
+    );
+    let too_low = Rejection::LevelTooLow {
         level: 1,
         current: 2,
     };
-    assert_eq!(log.outcome(set(1)), refused(low));
+    assert_eq!(log.outcome(set(1)), rejected(too_low));
     let future = Peer {
         level: 9,
         ..peer(1, 1)
     };
     log.outcome(Proposal::PutPeer { peer: future });
     let beyond = FEATURE_LEVEL + 1;
-    assert_eq!(log.outcome(set(beyond)), high(beyond, FEATURE_LEVEL));
+    assert_eq!(log.outcome(set(beyond)), too_high(beyond, FEATURE_LEVEL));
 }
 
 #[test]
@@ -367,7 +382,7 @@ fn a_member_cannot_return_to_a_build_below_the_feature_level() {
     let level = current - 1;
     assert_eq!(
         log.outcome(announce(level)),
-        refused(Rejection::LevelTooLow { level, current })
+        rejected(Rejection::LevelTooLow { level, current })
     );
 }
 
@@ -396,7 +411,7 @@ fn a_restored_fleet_is_a_cluster_of_one() {
     log.outcome(redeem("a", peer(0, 2)));
     log.register(SECOND);
     log.tick(&[]);
-    log.acquired("rollout", SECOND);
+    log.acquire_ok("rollout", SECOND);
     log.outcome(Proposal::LeaderStart { grace_ms: 500 });
     let restore = Restore {
         node: NODE,
@@ -406,15 +421,15 @@ fn a_restored_fleet_is_a_cluster_of_one() {
         made_ms: 4_000,
         source: "snap".into(),
     };
-    let mut lone = Log::with_node().fleet;
-    lone.restore(&restore);
+    let mut standalone = Log::with_node().fleet;
+    standalone.restore(&restore);
     assert!(
-        lone.row(&RowKey::ClusterHead).is_none(),
+        standalone.row(&RowKey::ClusterHead).is_none(),
         "there were no cluster rows"
     );
     let applied = log.fleet.restore(&restore);
     let fleet = &log.fleet;
-    let left = [
+    let remaining = [
         fleet.peers().count(),
         fleet.join_tokens().count(),
         fleet.leases().count(),
@@ -423,7 +438,7 @@ fn a_restored_fleet_is_a_cluster_of_one() {
             .filter(|node| node.live || fleet.liveness(node.id).is_some())
             .count(),
     ];
-    assert_eq!(left, [0; 4]);
+    assert_eq!(remaining, [0; 4]);
     let head = fleet.cluster_head();
     assert_eq!((head.next_node, head.floor_ms), (3 + JUMP, 0));
     for key in [

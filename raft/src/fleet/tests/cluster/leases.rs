@@ -5,16 +5,16 @@ use crate::fleet::limits::LEASES_MAX;
 use crate::proposal::{MoveRollout, RolloutMove};
 
 fn busy(node: NodeId, fence: Fence) -> Outcome {
-    refused(Rejection::LeaseBusy { node, fence })
+    rejected(Rejection::LeaseBusy { node, fence })
 }
 
 #[test]
 fn a_holder_can_repeat_its_request_and_others_are_rejected() {
-    let mut log = Log::with_two();
-    let fence = log.acquired("rollout", NODE);
-    assert_eq!(log.acquired("rollout", NODE), fence);
+    let mut log = Log::with_two_live_nodes();
+    let fence = log.acquire_ok("rollout", NODE);
+    assert_eq!(log.acquire_ok("rollout", NODE), fence);
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
-    let other = log.acquired("retention", SECOND);
+    let other = log.acquire_ok("retention", SECOND);
     assert!(other > fence && log.fleet.leases().count() == 2);
     let release = |fence| Proposal::ReleaseLease {
         name: "rollout".into(),
@@ -27,15 +27,15 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
         "a release with an old fence has no effect"
     );
     assert_eq!(log.outcome(release(fence)), Outcome::Done);
-    assert!(log.acquired("rollout", SECOND) > other);
+    assert!(log.acquire_ok("rollout", SECOND) > other);
 }
 
 #[test]
 fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     let (first, other) = (
-        log.acquired("rollout", NODE),
-        log.acquired("retention", NODE),
+        log.acquire_ok("rollout", NODE),
+        log.acquire_ok("retention", NODE),
     );
     log.at(TTL).tick(&[(SECOND, Epoch(1))]);
     assert!(!log.is_live(NODE));
@@ -44,60 +44,60 @@ fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, first));
     log.register(NODE);
     assert_eq!(log.acquire("retention", SECOND), busy(NODE, other));
-    assert!(log.acquired("retention", NODE) > other);
+    assert!(log.acquire_ok("retention", NODE) > other);
     log.at(TTL + 5_000);
-    assert!(log.acquired("rollout", SECOND) > first);
+    assert!(log.acquire_ok("rollout", SECOND) > first);
 }
 
 #[test]
 fn a_restart_ends_the_leases_of_the_previous_epoch() {
-    let mut log = Log::with_two();
-    let fence = log.acquired("rollout", NODE);
+    let mut log = Log::with_two_live_nodes();
+    let fence = log.acquire_ok("rollout", NODE);
     log.at(1_000).register(NODE);
     assert!(!log.fleet.holds("rollout", fence));
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
     log.at(6_000);
-    assert!(log.acquired("rollout", SECOND) > fence);
+    assert!(log.acquire_ok("rollout", SECOND) > fence);
 }
 
 #[test]
 fn an_orderly_shutdown_releases_leases_immediately() {
-    let mut log = Log::with_two();
-    let fence = log.acquired("rollout", NODE);
+    let mut log = Log::with_two_live_nodes();
+    let fence = log.acquire_ok("rollout", NODE);
     log.outcome(Proposal::DrainNode {
         node: NODE,
         epoch: Epoch(1),
     });
     assert!(!log.fleet.holds("rollout", fence));
-    let draining = refused(Rejection::NodeDraining(NODE));
+    let draining = rejected(Rejection::NodeDraining(NODE));
     assert_eq!(log.acquire("rollout", NODE), draining);
-    let fence = log.acquired("rollout", SECOND);
+    let fence = log.acquire_ok("rollout", SECOND);
     log.outcome(Proposal::LeaveNode {
         node: SECOND,
         epoch: Epoch(1),
     });
     assert!(!log.fleet.holds("rollout", fence));
-    let fenced = refused(Rejection::Fenced(Epoch(1)));
+    let fenced = rejected(Rejection::Fenced(Epoch(1)));
     assert_eq!(log.acquire("rollout", SECOND), fenced);
     log.register(NODE);
-    assert!(log.acquired("rollout", NODE) > fence);
+    assert!(log.acquire_ok("rollout", NODE) > fence);
 }
 
 #[test]
 fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
-    let mut log = Log::with_two();
-    let fence = log.acquired("rollout", NODE);
+    let mut log = Log::with_two_live_nodes();
+    let fence = log.acquire_ok("rollout", NODE);
     let note = Proposal::NoteWallTime { begins: false };
     let under = |log: &mut Log, proposal: &Proposal, fence| {
         log.outcome(proposal.clone().under_lease("rollout".into(), fence))
     };
-    let stale = refused(Rejection::StaleLease("rollout".into()));
+    let stale = rejected(Rejection::StaleLease("rollout".into()));
     assert_eq!(under(&mut log, &note, fence), Outcome::Done);
     assert_eq!(under(&mut log, &note, Fence(fence.0 + 1)), stale);
     let unknown = note.clone().under_lease("expand".into(), fence);
     assert_eq!(
         log.outcome(unknown),
-        refused(Rejection::StaleLease("expand".into()))
+        rejected(Rejection::StaleLease("expand".into()))
     );
     let step = Proposal::MoveRollout(MoveRollout {
         group: "edge".into(),
@@ -109,15 +109,15 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     log.at(TTL).tick(&[(SECOND, Epoch(1))]);
     assert_eq!(under(&mut log, &note, fence), stale);
     log.at(TTL + 5_000);
-    let next = log.acquired("rollout", SECOND);
+    let next = log.acquire_ok("rollout", SECOND);
     assert_eq!(under(&mut log, &note, fence), stale);
     assert_eq!(under(&mut log, &note, next), Outcome::Done);
 }
 
 #[test]
 fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
-    let mut log = Log::with_two();
-    let fence = log.acquired("rollout", NODE);
+    let mut log = Log::with_two_live_nodes();
+    let fence = log.acquire_ok("rollout", NODE);
     let note = Proposal::NoteWallTime { begins: false };
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(1),
@@ -128,26 +128,26 @@ fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
         cancel,
     ] {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));
-        assert_eq!(outcome, refused(Rejection::NotUnderLease));
+        assert_eq!(outcome, rejected(Rejection::NotUnderLease));
     }
     let audited = note
         .under_lease("rollout".into(), fence)
         .by_operator("".into());
-    assert_eq!(log.outcome(audited), refused(Rejection::NotForOperators));
+    assert_eq!(log.outcome(audited), rejected(Rejection::NotForOperators));
 }
 
 #[test]
 fn leases_are_bounded() {
     let mut log = Log::with_node();
     for n in 0..LEASES_MAX {
-        log.acquired(&n.to_string(), NODE);
+        log.acquire_ok(&n.to_string(), NODE);
     }
     let full = log.acquire("more", NODE);
     assert!(matches!(
         full,
         Outcome::Rejected(Rejection::LimitReached { .. })
     ));
-    log.acquired("7", NODE);
+    log.acquire_ok("7", NODE);
     let long = log.acquire(&"x".repeat(129), NODE);
     assert!(matches!(long, Outcome::Rejected(Rejection::TooLarge(_))));
 }

@@ -4,69 +4,77 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{RENEWALS_MAX, ROWS_MAX};
 
-const FIRST: Epoch = Epoch(1);
+const FIRST_EPOCH: Epoch = Epoch(1);
 
 #[test]
 fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     log.agent(1, "prod");
-    let owned = |log: &Log| {
-        let agent = log.fleet.agent_record(uid(1)).expect("known");
+    let is_owned = |log: &Log| {
+        let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
         log.fleet.session_valid(agent)
     };
-    log.at(TTL - 1).tick(&[(SECOND, FIRST)]);
-    assert!(owned(&log) && log.is_live(NODE));
+    log.at(TTL - 1).tick(&[(SECOND, FIRST_EPOCH)]);
+    assert!(is_owned(&log) && log.is_live(NODE));
     log.at(TTL);
     let applied = log.apply(Proposal::Tick {
         ttl_ms: TTL,
         renewals: Vec::new(),
     });
-    assert!(!owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
+    assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
     assert_eq!(applied.effects, [Effect::NodeChanged { node: NODE }]);
     assert_eq!(
         applied.dirty.len(),
         3,
         "the head, the node and its liveness; no agents"
     );
-    let lost = log.fleet.liveness(NODE).expect("seen").lost_ms;
+    let lost = log
+        .fleet
+        .liveness(NODE)
+        .expect("the node has a lease")
+        .lost_ms;
     assert_eq!(lost, Some(TTL));
     assert_eq!(
-        log.tick(&[(NODE, FIRST)]),
+        log.tick(&[(NODE, FIRST_EPOCH)]),
         [NODE],
         "a late renewal is fenced"
     );
-    let late = batch(NODE, FIRST, 3, vec![claim(2, None)]);
-    assert_eq!(log.outcome(late), refused(Rejection::Fenced(FIRST)));
+    let late = batch(NODE, FIRST_EPOCH, 3, vec![claim(2, None)]);
+    assert_eq!(log.outcome(late), rejected(Rejection::Fenced(FIRST_EPOCH)));
 }
 
 #[test]
 fn a_renewal_precedes_the_expiry_in_the_same_entry() {
-    let mut log = Log::with_two();
-    let both = [(NODE, FIRST), (SECOND, FIRST)];
+    let mut log = Log::with_two_live_nodes();
+    let both = [(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)];
     assert_eq!(log.at(3 * TTL).tick(&both), []);
     assert!(log.is_live(NODE) && log.is_live(SECOND));
 }
 
 #[test]
 fn an_ended_epoch_cannot_renew() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     assert_eq!(log.at(5_000).register(SECOND), Epoch(2));
     assert_eq!(
-        log.at(9_000).tick(&[(SECOND, FIRST), (NODE, FIRST)]),
+        log.at(9_000)
+            .tick(&[(SECOND, FIRST_EPOCH), (NODE, FIRST_EPOCH)]),
         [SECOND]
     );
-    log.at(15_000).tick(&[(NODE, FIRST)]);
+    log.at(15_000).tick(&[(NODE, FIRST_EPOCH)]);
     assert!(
         !log.is_live(SECOND),
         "it registered at 5 s and has not renewed"
     );
     let unknown = NodeId(9);
-    assert_eq!(log.tick(&[(unknown, FIRST), (unknown, FIRST)]), [unknown]);
+    assert_eq!(
+        log.tick(&[(unknown, FIRST_EPOCH), (unknown, FIRST_EPOCH)]),
+        [unknown]
+    );
 }
 
 #[test]
 fn a_new_leader_grants_a_grace_period() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     log.at(TTL - 1_000);
     let start = |grace_ms| Proposal::LeaderStart { grace_ms };
     assert_eq!(log.outcome(start(2_000)), Outcome::Done);
@@ -82,40 +90,47 @@ fn a_new_leader_grants_a_grace_period() {
 
 #[test]
 fn a_shorter_ttl_does_not_shorten_granted_leases() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     let ticked = log.outcome(Proposal::Tick {
         ttl_ms: 1_000,
-        renewals: vec![(NODE, FIRST)],
+        renewals: vec![(NODE, FIRST_EPOCH)],
     });
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
-    let known = log.fleet.liveness(NODE).expect("seen");
-    assert_eq!((known.ttl_ms, known.expires_ms), (1_000, TTL));
+    let liveness = log.fleet.liveness(NODE).expect("the node has a lease");
+    assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL));
 }
 
 #[test]
 fn a_draining_node_keeps_its_sessions_and_must_renew() {
-    let mut log = Log::with_two();
+    let mut log = Log::with_two_live_nodes();
     log.agent(1, "prod");
     let drain = |epoch| Proposal::DrainNode { node: NODE, epoch };
     assert_eq!(
         log.outcome(drain(Epoch(2))),
-        refused(Rejection::Fenced(Epoch(2)))
+        rejected(Rejection::Fenced(Epoch(2)))
     );
-    assert_eq!(log.outcome(drain(FIRST)), Outcome::Done);
+    assert_eq!(log.outcome(drain(FIRST_EPOCH)), Outcome::Done);
     assert!(log.fleet.is_draining(NODE) && log.is_live(NODE));
-    log.at(TTL - 1).tick(&[(NODE, FIRST), (SECOND, FIRST)]);
+    log.at(TTL - 1)
+        .tick(&[(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)]);
     log.at(TTL + 1).tick(&[]);
     assert!(log.is_live(NODE) && log.fleet.is_draining(NODE));
     let leave = Proposal::LeaveNode {
         node: NODE,
-        epoch: FIRST,
+        epoch: FIRST_EPOCH,
     };
     assert_eq!(log.outcome(leave.clone()), Outcome::Done);
-    assert!(!log.is_live(NODE), "it ends immediately");
-    assert_eq!(log.outcome(leave), refused(Rejection::Fenced(FIRST)));
+    assert!(!log.is_live(NODE), "the lease ends immediately");
+    assert_eq!(log.outcome(leave), rejected(Rejection::Fenced(FIRST_EPOCH)));
     log.register(NODE);
     assert!(!log.fleet.is_draining(NODE) && log.is_live(NODE));
-    assert_eq!(log.fleet.liveness(NODE).expect("seen").lost_ms, None);
+    assert_eq!(
+        log.fleet
+            .liveness(NODE)
+            .expect("the node has a lease")
+            .lost_ms,
+        None
+    );
 }
 
 #[test]
@@ -123,7 +138,7 @@ fn a_fleet_of_one_drains_without_a_deadline() {
     let mut log = Log::with_node();
     let drain = Proposal::DrainNode {
         node: NODE,
-        epoch: FIRST,
+        epoch: FIRST_EPOCH,
     };
     assert_eq!(log.outcome(drain), Outcome::Done);
     log.at(10 * TTL);
@@ -141,8 +156,8 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     for node in &nodes {
         log.register(*node);
     }
-    let mut ticks = |time_ms, many: usize| {
-        for _ in 0..many {
+    let mut live_after_ticks = |time_ms, tick_count: usize| {
+        for _ in 0..tick_count {
             log.at(time_ms);
             let applied = log.apply(Proposal::Tick {
                 ttl_ms: TTL,
@@ -153,10 +168,10 @@ fn many_dead_nodes_are_marked_in_several_entries() {
         let live = log.fleet.nodes().filter(|node| node.live);
         live.count()
     };
-    assert_eq!(ticks(0, 2), 600);
-    assert!(ticks(TTL, 1) > 300);
-    assert_eq!(ticks(TTL, 2), 0);
-    let renewals = vec![(NODE, FIRST); RENEWALS_MAX + 1];
+    assert_eq!(live_after_ticks(0, 2), 600);
+    assert!(live_after_ticks(TTL, 1) > 300);
+    assert_eq!(live_after_ticks(TTL, 2), 0);
+    let renewals = vec![(NODE, FIRST_EPOCH); RENEWALS_MAX + 1];
     let refusal = log.outcome(Proposal::Tick {
         ttl_ms: TTL,
         renewals,

@@ -8,14 +8,14 @@ use crate::fleet::limits::REMOVED_MAX;
 use crate::records::{AuditRecord, MemberNote, MemberRole, Role, Token};
 use crate::rows::{Row, RowKey};
 
-const ALL: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
+const ROLES: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
 
 fn role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
     let set = Proposal::SetMemberRole { node, before, role };
     set.by_operator("192.0.2.7".into())
 }
 
-fn recorded(applied: &Applied) -> Option<&AuditRecord> {
+fn audit_record(applied: &Applied) -> Option<&AuditRecord> {
     match &applied.puts[..] {
         [] => None,
         [(RowKey::Audit(_), Some(Row::Audit(record)))] => Some(record),
@@ -35,7 +35,7 @@ impl Log {
     fn reloaded(&self) -> Fleet {
         let rows = self.fleet.row_keys();
         let rows = rows.filter_map(|key| self.fleet.row(&key).map(|row| (key, row)));
-        Fleet::load(rows).expect("a fleet")
+        Fleet::load(rows).expect("the rows can be loaded")
     }
 }
 
@@ -46,7 +46,7 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     let applied = log.apply(role(SECOND, Voter, Learner));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::MemberNote(SECOND)));
-    let record = recorded(&applied).expect("a record");
+    let record = audit_record(&applied).expect("a record");
     assert_eq!((&*record.action, &*record.target), ("node.demote", "2"));
     assert_eq!((&*record.actor, &*record.from), ("somebody", "192.0.2.7"));
     assert_eq!(&*record.before, "{\"held\":false,\"role\":\"voter\"}");
@@ -60,54 +60,57 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
         "a restart does not promote it"
     );
     let again = log.apply(role(SECOND, Learner, Learner));
-    assert_eq!(recorded(&again), None, "nothing changed");
-    let back = log.apply(role(SECOND, Learner, Voter));
-    assert_eq!(&*recorded(&back).expect("a record").action, "node.promote");
+    assert_eq!(audit_record(&again), None, "nothing changed");
+    let promoted = log.apply(role(SECOND, Learner, Voter));
+    assert_eq!(
+        &*audit_record(&promoted).expect("a record").action,
+        "node.promote"
+    );
     assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.row(&RowKey::MemberNote(SECOND)).is_none());
-    assert_eq!(recorded(&log.apply(role(SECOND, Voter, Voter))), None);
+    assert_eq!(audit_record(&log.apply(role(SECOND, Voter, Voter))), None);
 }
 
 #[test]
 fn unknown_nodes_get_neither_a_role_nor_leadership() {
     let mut log = Log::with_two_nodes();
     let before = log.fleet.clone();
-    let unknown = refused(Rejection::UnknownNode(NodeId(9)));
-    for wanted in ALL {
-        assert_eq!(log.outcome(role(NodeId(9), ALL[0], wanted)), unknown);
+    let unknown = rejected(Rejection::UnknownNode(NodeId(9)));
+    for wanted in ROLES {
+        assert_eq!(log.outcome(role(NodeId(9), ROLES[0], wanted)), unknown);
     }
-    let lead = Proposal::TransferLeader {
+    let transfer = Proposal::TransferLeader {
         before: Some(NODE),
         to: Some(NodeId(9)),
         term: 1,
     };
-    assert_eq!(log.outcome(lead.by_operator("".into())), unknown);
+    assert_eq!(log.outcome(transfer.by_operator("".into())), unknown);
     assert_eq!(log.fleet, before);
 }
 
 #[test]
 fn a_transfer_leaves_a_record_and_returns_its_term() {
     let mut log = Log::with_two_nodes();
-    let lead = |to| {
+    let transfer = |to| {
         let (before, term) = (Some(NODE), 7);
         Proposal::TransferLeader { before, to, term }.by_operator("192.0.2.7".into())
     };
-    let transferred = log.apply(lead(Some(SECOND)));
+    let transferred = log.apply(transfer(Some(SECOND)));
     assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
-    let record = recorded(&transferred).expect("a record");
+    let record = audit_record(&transferred).expect("a record");
     assert_eq!((&*record.action, &*record.target), ("leader.transfer", "2"));
     assert_eq!(
         (&*record.before, &*record.after),
         ("{\"leader\":1}", "{\"leader\":2}")
     );
-    let any = log.apply(lead(None));
-    let record = recorded(&any).expect("a record");
+    let any = log.apply(transfer(None));
+    let record = audit_record(&any).expect("a record");
     assert_eq!(
         (&*record.target, &*record.after),
         ("any", "{\"leader\":null}")
     );
     assert_eq!(
-        recorded(&log.apply(lead(Some(NODE)))),
+        audit_record(&log.apply(transfer(Some(NODE)))),
         None,
         "it is the leader already"
     );
@@ -116,7 +119,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 #[test]
 fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     let mut log = Log::with_two_nodes();
-    log.outcome(role(SECOND, ALL[1], MemberRole::Learner));
+    log.outcome(role(SECOND, ROLES[1], MemberRole::Learner));
     assert_eq!(log.remove(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
@@ -146,21 +149,21 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
 #[test]
 fn removed_nodes_and_their_ids_have_the_same_limit() {
     let mut log = Log::with_token(1, 1_000);
-    let many = REMOVED_MAX as u64 + 10;
-    for node in 2..2 + many {
+    let node_count = REMOVED_MAX as u64 + 10;
+    for node in 2..2 + node_count {
         log.register(NodeId(node));
         let mut member = peer(node, 0);
         member.key[..8].copy_from_slice(&node.to_le_bytes());
         log.outcome(Proposal::PutPeer { peer: member });
     }
     // The lowest id is removed last, when the list is full.
-    for node in (2..2 + many).rev() {
+    for node in (2..2 + node_count).rev() {
         assert_eq!(log.remove(node), Outcome::Done);
     }
     let listed = log.fleet.cluster_head().removed.clone();
     assert_eq!(listed.len(), REMOVED_MAX);
     assert!(log.fleet.removed_peers().map(|(node, _)| node).eq(listed));
-    for node in 2..2 + many {
+    for node in 2..2 + node_count {
         assert!(log.fleet.is_removed(NodeId(node)), "{node} could be reused");
     }
     assert_eq!(log.reloaded(), log.fleet);
@@ -176,8 +179,8 @@ fn older_versions_get_no_rows_that_they_cannot_read() {
     log.outcome(Proposal::PutPeer { peer: peer(2, 2) });
     assert_eq!(log.remove(2), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
-    for wanted in ALL {
-        let set = role(NODE, ALL[0], wanted);
+    for wanted in ROLES {
+        let set = role(NODE, ROLES[0], wanted);
         assert_eq!(set.level(), MEMBERS_LEVEL, "it requires this level");
     }
 }
@@ -190,7 +193,7 @@ fn removing_a_node_removes_its_token() {
             id: Token::id_of_node(node),
             name: "admin".into(),
             role: Role::Admin,
-            hash: [u8::try_from(node.0).expect("small"); 32],
+            hash: [u8::try_from(node.0).expect("the id fits a byte"); 32],
             created_ms: 5,
             expires_at_ms: None,
         },
@@ -203,7 +206,7 @@ fn removing_a_node_removes_its_token() {
     assert!(removed.effects.contains(&Effect::TokensChanged));
     assert!(log.fleet.token(&[2; 32]).is_none() && log.fleet.token(&[1; 32]).is_some());
     let late = log.outcome(token(SECOND));
-    assert_eq!(late, refused(Rejection::UnknownNode(SECOND)));
+    assert_eq!(late, rejected(Rejection::UnknownNode(SECOND)));
 }
 
 #[test]
@@ -213,17 +216,17 @@ fn a_revoked_join_token_admits_no_nodes() {
     let delete = Proposal::DeleteJoinToken { id: "a".into() };
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
     assert_eq!(
-        &*recorded(&applied).expect("a record").action,
+        &*audit_record(&applied).expect("a record").action,
         "join_token.delete"
     );
     let late = log.outcome(redeem("a", peer(0, 3)));
-    assert_eq!(late, refused(Rejection::JoinTokenUnknown));
+    assert_eq!(late, rejected(Rejection::JoinTokenUnknown));
     assert!(
         log.fleet.peer(SECOND).is_some(),
         "nodes that joined stay members"
     );
     assert_eq!(
         log.outcome(delete),
-        refused(Rejection::UnknownToken("a".into()))
+        rejected(Rejection::UnknownToken("a".into()))
     );
 }

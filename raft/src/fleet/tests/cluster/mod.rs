@@ -14,7 +14,7 @@ use crate::records::{JoinToken, Peer};
 const TTL: u64 = 10_000;
 const SECOND: NodeId = NodeId(2);
 
-fn refused(rejection: Rejection) -> Outcome {
+fn rejected(rejection: Rejection) -> Outcome {
     Outcome::Rejected(rejection)
 }
 
@@ -26,13 +26,14 @@ impl Log {
     }
 
     /// Two nodes in their first epochs with liveness leases, at time 0.
-    fn with_two() -> Self {
+    fn with_two_live_nodes() -> Self {
         let mut log = Self::with_node();
         log.register(SECOND);
         assert_eq!(log.tick(&[]), []);
         log
     }
 
+    /// Applies a tick and returns the nodes whose renewals were fenced.
     fn tick(&mut self, renewals: &[(NodeId, Epoch)]) -> Vec<NodeId> {
         let ticked = self.outcome(Proposal::Tick {
             ttl_ms: TTL,
@@ -54,7 +55,8 @@ impl Log {
         })
     }
 
-    fn acquired(&mut self, name: &str, node: NodeId) -> Fence {
+    /// Acquires a lease and returns its fence. Panics if the request is rejected.
+    fn acquire_ok(&mut self, name: &str, node: NodeId) -> Fence {
         match self.acquire(name, node) {
             Outcome::Lease { fence } => fence,
             other => panic!("{other:?}"),
@@ -62,7 +64,7 @@ impl Log {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.fleet.node(node).expect("known").live
+        self.fleet.node(node).expect("the node exists").live
     }
 }
 

@@ -1,4 +1,4 @@
-//! Points generated batches and deliveries at what the fleet holds.
+//! Makes generated batches, marks and expansions refer to objects that exist in the fleet.
 
 use super::*;
 

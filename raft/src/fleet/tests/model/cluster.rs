@@ -34,9 +34,9 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
 fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
     for node in after.nodes() {
         let liveness = after.liveness(node.id);
-        if let Some(known) = liveness {
-            assert_eq!(known.lost_ms.is_none(), node.live, "{node:?} {known:?}");
-            assert!(node.live || known.lost_ms <= Some(after.meta().time_ms));
+        if let Some(lease) = liveness {
+            assert_eq!(lease.lost_ms.is_none(), node.live, "{node:?} {lease:?}");
+            assert!(node.live || lease.lost_ms <= Some(after.meta().time_ms));
         }
         let old = before.node(node.id);
         if old.map(|old| (old.live, old.epoch)) != Some((node.live, node.epoch)) {
@@ -50,8 +50,8 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     let nodes = after.nodes().map(|node| node.id);
     let nodes: std::collections::BTreeSet<_> = nodes.collect();
-    let known = (&after.liveness).into_iter().map(|(id, _)| *id);
-    assert!(known.into_iter().all(|id| nodes.contains(&id)));
+    let leased = (&after.liveness).into_iter().map(|(id, _)| *id);
+    assert!(leased.into_iter().all(|id| nodes.contains(&id)));
 }
 
 fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -78,7 +78,7 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
 }
 
-/// A live node never loses a lease to another one. After a failure, others wait for the lock delay.
+/// A live node never loses a lease to another node. After a failure, others wait for the lock delay.
 fn assert_taken_over(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease) {
     assert!(!before.is_lease_held(old), "{new:?} took {old:?}");
     let waited = old.not_before_ms <= after.meta().time_ms;
@@ -87,17 +87,17 @@ fn assert_taken_over(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease) {
 
 /// Makes a random proposal refer to existing objects.
 pub(super) fn aim(proposal: &mut Proposal, fleet: &Fleet) {
-    let known = |node: &NodeId| fleet.node(*node).map(|node| node.epoch);
+    let epoch_of = |node: &NodeId| fleet.node(*node).map(|node| node.epoch);
     let held = fleet.leases().find(|lease| fleet.is_lease_held(lease));
     if let Proposal::DrainNode { node, epoch }
     | Proposal::LeaveNode { node, epoch }
     | Proposal::AcquireLease { node, epoch, .. } = proposal
     {
-        *epoch = known(node).unwrap_or(*epoch);
+        *epoch = epoch_of(node).unwrap_or(*epoch);
     }
     if let Proposal::Tick { renewals, .. } = proposal {
         for (node, epoch) in renewals.iter_mut().skip(1) {
-            *epoch = known(node).unwrap_or(*epoch);
+            *epoch = epoch_of(node).unwrap_or(*epoch);
         }
     }
     if let Some(held) = held

@@ -46,7 +46,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
             .effects
             .contains(&Effect::GroupChanged { name: "g".into() })
     );
-    let rollout = log.fleet.rollout("g").expect("there");
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
     let quarantined = &rollout.quarantined[0];
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
@@ -98,7 +98,7 @@ fn proposed_unhealthy_agents_count_as_failures() {
         (vec![2], [Some(1); 4])
     );
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
-    let rollout = log.fleet.rollout("g").expect("there");
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
     let reason = &rollout.quarantined[0].reason;
     assert!(reason.contains("exited"), "{reason}");
 }
@@ -145,8 +145,15 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
     log.time_ms = ends_ms + 1;
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
-    let rollout = log.fleet.rollout("g").expect("there");
-    assert!(rollout.candidate.as_ref().expect("kept").failed.is_empty());
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    assert!(
+        rollout
+            .candidate
+            .as_ref()
+            .expect("a candidate exists")
+            .failed
+            .is_empty()
+    );
 }
 
 /// The record shows why the version changed, although no operator changed it.
@@ -174,7 +181,7 @@ fn a_quarantine_leaves_an_audit_record() {
 #[test]
 fn applied_clears_a_failure_only_once_the_agent_is_healthy() {
     let failed = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("known");
+        let record = log.fleet.agent(uid(1)).expect("the agent exists");
         record.config.failed_hash
     };
     let mut log = settled();
@@ -211,7 +218,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
         assert_eq!(log.batch(vec![report(1, update)]), [OpOutcome::Done]);
     };
     let failed = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("known");
+        let record = log.fleet.agent(uid(1)).expect("the agent exists");
         record.config.failed_hash
     };
     let mut log = settled();
@@ -222,8 +229,15 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     let mut reverted = log.clone();
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&log), Some(hash(2)));
-    let rollout = log.fleet.rollout("g").expect("there");
-    assert_eq!(rollout.candidate.as_ref().expect("open").failed, [uid(1)]);
+    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    assert_eq!(
+        rollout
+            .candidate
+            .as_ref()
+            .expect("a candidate exists")
+            .failed,
+        [uid(1)]
+    );
     sent(&mut reverted, 1);
     report_config_status(&mut reverted, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&reverted), None, "the server requested it");
@@ -242,7 +256,11 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
     assert!(group(&log).revision > before, "an operator changed it");
     assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
-    let (_, _, candidate) = log.fleet.running_rollouts().next().expect("under way");
+    let (_, _, candidate) = log
+        .fleet
+        .running_rollouts()
+        .next()
+        .expect("a rollout is running");
     assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
     let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
         hash: hash(2),
@@ -253,7 +271,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert_eq!(
         log.fleet
             .agent_record(uid(1))
-            .expect("known")
+            .expect("the agent exists")
             .config
             .failed_hash,
         None

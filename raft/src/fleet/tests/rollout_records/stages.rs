@@ -65,6 +65,7 @@ fn in_canary(on_gate: GateAction) -> Log {
     log
 }
 
+/// Asserts that no step can extend the rollout beyond the first stage.
 fn assert_contained(log: &mut Log) {
     for to in [
         open(2),
@@ -305,7 +306,7 @@ fn a_withdrawal_lowers_the_gate_and_the_stage_that_counted_the_agent() {
     assert_eq!((counts.failed, counts.unhealthy), (1, 0));
 }
 
-fn act(log: &mut Log, action: usize, n: u8) {
+fn apply_action(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,
         StageMove::EndSoak,
@@ -356,7 +357,7 @@ proptest! {
     ) {
         let mut log = in_canary(GateAction::Pause);
         for (action, n) in actions {
-            act(&mut log, action, n);
+            apply_action(&mut log, action, n);
             let fleet = &log.fleet;
             let open: Vec<_> = fleet.rollout_records(None).filter(|record| record.is_open()).collect();
             prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));

@@ -55,7 +55,7 @@ impl Scene {
         Self { record, census }
     }
 
-    fn at(&self, now_ms: u64) -> Decision {
+    fn plan_at(&self, now_ms: u64) -> Decision {
         plan(&StagedInput {
             record: &self.record,
             plan: self.record.staged_plan().expect("a plan"),
@@ -72,12 +72,12 @@ impl Scene {
 #[test]
 fn a_stage_soaks_when_its_agents_have_answered_or_timed_out_and_one_has_confirmed() {
     let mut scene = Scene::new(&[CLOSED, StageState::Running]);
-    assert_eq!(scene.at(1_000), step(StageMove::Soak));
+    assert_eq!(scene.plan_at(1_000), step(StageMove::Soak));
     scene.census.stages[1].outstanding = 1;
-    assert_eq!(scene.at(60_000), wait(Some(60_001), false));
-    assert_eq!(scene.at(60_001), step(StageMove::Soak));
+    assert_eq!(scene.plan_at(60_000), wait(Some(60_001), false));
+    assert_eq!(scene.plan_at(60_001), step(StageMove::Soak));
     scene.census.stages[1].running = 0;
-    assert_eq!(scene.at(60_001), IDLE);
+    assert_eq!(scene.plan_at(60_001), IDLE);
 }
 
 #[test]
@@ -93,44 +93,44 @@ fn a_stage_of_disconnected_agents_waits_unless_it_is_the_last() {
             members,
             ..StageTally::default()
         };
-        assert_eq!(scene.at(1_000), expected, "{index} {members}");
+        assert_eq!(scene.plan_at(1_000), expected, "{index} {members}");
     }
 }
 
 #[test]
 fn the_soak_time_does_not_end_while_a_gate_is_about_to_fire() {
     let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 5_000 }]);
-    assert_eq!(scene.at(14_999), wait(Some(15_000), false));
+    assert_eq!(scene.plan_at(14_999), wait(Some(15_000), false));
     for (unhealthy, lost, expected) in
         [(2, 3, step(StageMove::EndSoak)), (3, 0, IDLE), (0, 4, IDLE)]
     {
         let stage = &mut scene.census.stages[0];
         (stage.newly_unhealthy, stage.lost) = (unhealthy, lost);
-        assert_eq!(scene.at(15_000), expected, "{unhealthy} {lost}");
+        assert_eq!(scene.plan_at(15_000), expected, "{unhealthy} {lost}");
     }
 }
 
 #[test]
 fn the_schedule_is_followed_during_a_pause() {
     let mut scene = Scene::new(&[CLOSED; 3]);
-    assert_eq!(scene.at(1_000), Decision::Move(RolloutMove::Settle));
+    assert_eq!(scene.plan_at(1_000), Decision::Move(RolloutMove::Settle));
     for state in [RolloutState::Running, RolloutState::Paused] {
         scene.record.state = state;
-        assert_eq!(scene.at(400), step(StageMove::Hold(Some(1_000))));
+        assert_eq!(scene.plan_at(400), step(StageMove::Hold(Some(1_000))));
         scene.record.held_until_ms = Some(1_000);
-        assert_eq!(scene.at(400), wait(Some(1_000), false));
-        assert_eq!(scene.at(1_000), step(StageMove::Hold(None)));
+        assert_eq!(scene.plan_at(400), wait(Some(1_000), false));
+        assert_eq!(scene.plan_at(1_000), step(StageMove::Hold(None)));
         scene.record.held_until_ms = None;
     }
-    assert_eq!(scene.at(1_000), IDLE);
+    assert_eq!(scene.plan_at(1_000), IDLE);
 }
 
 #[test]
 fn the_soak_time_waits_for_the_agents_of_a_dead_node() {
     let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 0 }]);
     scene.census.stages[0].displaced = 1;
-    assert_eq!(scene.at(15_000), wait(Some(60_000), false));
-    assert_eq!(scene.at(60_000), step(StageMove::EndSoak));
+    assert_eq!(scene.plan_at(15_000), wait(Some(60_000), false));
+    assert_eq!(scene.plan_at(60_000), step(StageMove::EndSoak));
 }
 
 #[test]
@@ -138,10 +138,10 @@ fn agents_that_were_held_back_answer_before_the_rollout_continues() {
     for state in [StageState::Soaking { since_at_ms: 0 }, CLOSED] {
         let mut scene = Scene::new(&[CLOSED, CLOSED, state]);
         scene.census.stages[2].outstanding = 1;
-        assert_eq!(scene.at(15_000), wait(Some(60_000), false));
+        assert_eq!(scene.plan_at(15_000), wait(Some(60_000), false));
         scene.record.stages[2].state = StageState::Closed { closed_ms: 2 };
         assert_eq!(
-            scene.at(15_000),
+            scene.plan_at(15_000),
             Decision::Move(RolloutMove::Settle),
             "an operator advanced"
         );
@@ -161,11 +161,11 @@ fn only_agents_that_are_held_back_repeat_the_soak_time() {
             let mut scene = Scene::new(&[state]);
             scene.census.stages[0].unsent = unsent;
             scene.record.stages[0].may_reopen = may_reopen;
-            assert_ne!(scene.at(1_000), reopen, "offers continue");
+            assert_ne!(scene.plan_at(1_000), reopen, "offers continue");
             scene.record.held_until_ms = Some(1_000);
-            assert_eq!(scene.at(400) == reopen, expected);
+            assert_eq!(scene.plan_at(400) == reopen, expected);
             (scene.record.held_until_ms, scene.record.state) = (None, RolloutState::Paused);
-            assert_eq!(scene.at(1_000) == reopen, expected);
+            assert_eq!(scene.plan_at(1_000) == reopen, expected);
         }
     }
 }
