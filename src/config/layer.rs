@@ -221,7 +221,7 @@ impl Layer {
                 .key
                 .name
                 .strip_suffix("_file")
-                .filter(|url| url.ends_with("url"));
+                .filter(|name| name.ends_with("url") || name.contains("secret"));
             let subject = subject.unwrap_or(setting.key.name);
             let Some(first) = seen.insert(subject, setting) else {
                 continue;

@@ -21,3 +21,10 @@ fn seeds_need_a_long_secret_and_the_address_of_this_node() {
         assert!(errors.contains(expected), "{set}: {errors}");
     }
 }
+
+#[test]
+fn a_secret_and_its_file_in_one_source_are_refused() {
+    let secret = format!("cluster.secret={}", "x".repeat(32));
+    let errors = problems("", &[], &["cluster.secret_file=secret", &secret]).join("\n");
+    assert!(errors.contains("`cluster.secret` is set twice"), "{errors}");
+}
