@@ -1,4 +1,4 @@
-//! Tests the check for known vulnerabilities: it reports whether it output, and fails only if it has found one.
+//! Tests the check for known vulnerabilities: it reports whether it ran, and fails only on a vulnerability.
 
 use std::process::Command;
 
