@@ -93,7 +93,7 @@ fn usage_errors_exit_with_code_two() {
 #[test]
 fn checked_configuration_carries_its_notes_and_reads_back() {
     let set = vec![
-        "dispatch.leader_lease_seconds=30".to_owned(),
+        "opamp.heartbeat_interval_seconds=9".to_owned(),
         "node.data_dir=/d".to_owned(),
     ];
     let loaded = config::load(&Sources {
@@ -104,7 +104,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
     let text = format_loaded(&loaded);
     assert!(
         text.contains(
-            "# note: --set dispatch.leader_lease_seconds: `dispatch.leader_lease_seconds` takes effect with a later version\n"
+            "# note: --set opamp.heartbeat_interval_seconds: `opamp.heartbeat_interval_seconds` takes effect with a later version\n"
         ),
         "{text}"
     );

@@ -310,11 +310,11 @@ fn first_default_file_is_read_and_paths_are_relative_to_it() {
 #[test]
 fn unimplemented_keys_cause_a_warning() {
     let notes = notes(
-        "dispatch: {leader_lease_seconds: 30}\nopamp: {max_connections: 5}\n",
+        "opamp: {heartbeat_interval_seconds: 9, max_connections: 5}\n",
         &[],
     );
     assert!(
-        notes.ends_with("`dispatch.leader_lease_seconds` takes effect with a later version"),
+        notes.ends_with("`opamp.heartbeat_interval_seconds` takes effect with a later version"),
         "{notes}"
     );
     assert_eq!(notes.lines().count(), 1);

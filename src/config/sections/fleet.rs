@@ -432,7 +432,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         takes: "seconds, 1 to 3600",
         default: "10",
         meaning: "Duration of a named lease.",
-        effect: KeyStatus::Later,
+        effect: KeyStatus::Now,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|lease| config.dispatch.leader_lease = lease)
