@@ -147,7 +147,7 @@ impl FleetSizes {
 
 /// Creates ten groups by team, and a configuration for the first of them.
 async fn create_groups(server: &Server) -> anyhow::Result<()> {
-    let yaml = Some(("text/yaml", "receivers: {}\n".to_owned()));
+    let yaml = Some(("text/yaml", "receivers: {nop: }\n".to_owned()));
     server
         .request(Method::POST, "/configurations/edge/versions", yaml)
         .await?;
