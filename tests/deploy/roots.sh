@@ -12,7 +12,8 @@ trap clean_up EXIT
 set -E
 trap 'echo "$0:$LINENO: failed: $BASH_COMMAND" >&2' ERR
 
-# new_root SUITE: sets `root` to a disposable copy of a minimal Debian with git, curl and make
+# new_root SUITE [DIRECTORY]: sets `root` to a disposable copy of a minimal Debian with git, curl and make. The copy is
+# made in memory unless a directory is given.
 new_root() {
 	if [ ! -d "$roots/$1" ]; then
 		debootstrap --variant=minbase --include=git,curl,make,ca-certificates "$1" "$work/new" >/dev/null
@@ -21,13 +22,21 @@ new_root() {
 		mv "$work/new" "$roots/$1.new"
 		mv "$roots/$1.new" "$roots/$1"
 	fi
-	root="$(mktemp -d -p "$work")"
+	root="$(mktemp -d -p "${2:-$work}")"
 	cp -a "$roots/$1/." "$root"
 	# The root reaches the registries in the same way as this machine.
 	cp /etc/resolv.conf /etc/hosts "$root/etc"
+	cp -rL /usr/local/share/ca-certificates "$root/usr/local/share"
 	cp /etc/ssl/certs/ca-certificates.crt "$root/etc/host-ca.crt"
 	apt-config dump | grep -E '^Acquire::(Check|https?::Proxy)' >"$root/etc/apt/apt.conf.d/host" || true
 	printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
+}
+
+# Rust toolchains come from no package registry, so rustup in the root gets the toolchain of this machine.
+mount_toolchain() {
+	local toolchain
+	toolchain="$(rustc --print sysroot)"
+	mount --mkdir --bind -o ro "$toolchain" "$root/tmp/.rustup/toolchains/${toolchain##*/}"
 }
 
 # inside COMMAND…: runs a command in the root, without the environment of this machine

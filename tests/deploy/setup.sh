@@ -23,9 +23,7 @@ message="$(fails inside setpriv --reuid nobody "${make[@]}" try 2>&1)"
 contains "$message" 'sudo apt-get install .* rustup build-essential nodejs npm$'
 
 echo "== as root, it installs"
-# Rust toolchains come from no package registry, so rustup gets the one of this machine.
-toolchain="$(rustc --print sysroot)"
-mount --mkdir --bind -o ro "$toolchain" "$root/tmp/.rustup/toolchains/${toolchain##*/}"
+mount_toolchain
 inside "${make[@]}" setup-build
 inside sh -c 'cd /src && cargo new --quiet hello && cd hello && cargo run --quiet && npm --version'
 fails inside sh -c 'command -v go'
