@@ -12,6 +12,7 @@ use super::{
     npgsql,
     problem::{ConfigProblem, SettingSource},
     raw::{RawValue, Value},
+    sections::keys,
     spelling::{self, LegacyDatabase, ResolvedKey},
 };
 
@@ -221,7 +222,7 @@ impl Layer {
                 .key
                 .name
                 .strip_suffix("_file")
-                .filter(|name| name.ends_with("url") || name.contains("secret"));
+                .filter(|name| keys().any(|key| key.name == *name));
             let subject = subject.unwrap_or(setting.key.name);
             let Some(first) = seen.insert(subject, setting) else {
                 continue;
