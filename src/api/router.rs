@@ -346,9 +346,19 @@ pub fn admin(api: Api) -> Router {
     assemble(api, routes())
 }
 
-/// Builds a router that serves only probes and metrics.
-pub fn probes_only(api: Api) -> Router {
-    assemble(api, probe_routes())
+/// Builds the routers of the admin listener and of `metrics.listen`, which takes over the probes and metrics.
+pub fn admin_and_metrics(api: Api) -> (Router, Router) {
+    let moved = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
+    let probes = probe_routes();
+    let mut routes = routes();
+    for route in &mut routes {
+        if probes.iter().any(|probe| probe.path == route.path) {
+            route.handler = get(moved);
+        }
+    }
+    let common = middleware::from_fn_with_state(api.clone(), request_layer::handle);
+    let metrics = guarded(&api, probes).layer(common).with_state(api.clone());
+    (assemble(api, routes), metrics)
 }
 
 /// Returns a router in which each route checks its callers.

@@ -1,4 +1,4 @@
-//! The admin listener: limits the resources that a client can hold, and lets requests in progress
+//! Serves the admin and metrics listeners: limits the resources that a client can hold, and lets requests in progress
 //! finish at shutdown.
 
 use std::net::SocketAddr;
@@ -44,13 +44,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// enough for a dashboard page with its assets, or for some minutes of probes.
 const ANONYMOUS_MAX: u32 = 64;
 
-/// The name of this listener in metrics.
-const LISTENER: &str = "admin";
-
 /// Serves `router` on `listener` until `tasks` is stopped.
 pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router, tasks: &Tasks) {
     refusals::describe();
-    let slots = ConnectionSlots::new(LISTENER, CONNECTIONS_MAX);
+    let slots = ConnectionSlots::new(acceptor.listener(), CONNECTIONS_MAX);
     let failed = |error: &std::io::Error| {
         tracing::warn!(%error, "failed to accept an admin connection");
     };
@@ -79,6 +76,7 @@ async fn connection(
     router: Router,
     tasks: &Tasks,
 ) {
+    let listener = acceptor.listener();
     let handshake = acceptor.establish(stream, peer, |_| true);
     let established = tokio::select! {
         established = tokio::time::timeout(HEADERS_TIMEOUT, handshake) => established,
@@ -91,7 +89,7 @@ async fn connection(
             tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
             return;
         }
-        Err(_) => return count_cut(LISTENER, CutReason::Silent),
+        Err(_) => return count_cut(listener, CutReason::Silent),
     };
     let slot = Arc::new(slot);
     let direct_client = established.client;
@@ -120,7 +118,7 @@ async fn connection(
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
-        listener: LISTENER,
+        listener,
     };
     let result = net::serve_http(
         established.stream,
@@ -132,7 +130,7 @@ async fn connection(
     .await;
     if let Err(error) = result {
         if error.is_timeout() {
-            count_cut(LISTENER, CutReason::Silent);
+            count_cut(listener, CutReason::Silent);
         }
         tracing::debug!(%error, client.address = %direct_client, "admin connection failed");
     }

@@ -47,6 +47,9 @@ pub struct RunningNode {
     pub opamp_address: SocketAddr,
     /// The bound address of the admin listener.
     pub admin_address: SocketAddr,
+    /// The bound address of the metrics listener, if `metrics.listen` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics_address: Option<SocketAddr>,
     /// The certificate file of the admin listener, if it uses TLS. Local clients pin that
     /// certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -107,6 +107,11 @@ impl ConnectionAcceptor {
         }
     }
 
+    /// Returns the name of the listener, which is its label in metrics.
+    pub fn listener(&self) -> &'static str {
+        self.listener
+    }
+
     /// Returns whether the listener has no TLS.
     pub fn is_plain(&self) -> bool {
         self.certificates.is_none()

@@ -1,4 +1,4 @@
-//! Binds the OpAMP and admin listeners and loads their certificates. This happens early, so that a
+//! Binds the OpAMP, admin and metrics listeners and loads their certificates. This happens early, so that a
 //! bad configuration fails fast.
 
 use std::io;
@@ -68,55 +68,46 @@ pub(super) fn certificate_file(tls: &TlsSection) -> Option<PathBuf> {
     Some(std::path::absolute(path).unwrap_or_else(|_| path.clone()))
 }
 
-/// Both listeners, bound but not yet served.
+/// The OpAMP listener, which is not served yet, and the addresses of all listeners.
 #[derive(Debug)]
 pub(super) struct BoundListeners {
     /// The OpAMP listener.
     pub(super) opamp: TcpListener,
     /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
-    /// The admin listener.
-    pub(super) admin: TcpListener,
     /// The bound address of the admin listener.
     pub(super) admin_address: SocketAddr,
+    /// The bound address of the metrics listener, if there is one.
+    pub(super) metrics_address: Option<SocketAddr>,
 }
 
-/// The OpAMP listener and both addresses. The admin listener is split off because it is served
-/// first.
+/// The listeners for operators and their tools. They are served before the OpAMP listener.
 #[derive(Debug)]
-pub(super) struct OpampSocket {
-    /// The OpAMP listener.
-    pub(super) opamp: TcpListener,
-    /// The bound address of the OpAMP listener.
-    pub(super) opamp_address: SocketAddr,
-    /// The bound address of the admin listener.
-    pub(super) admin_address: SocketAddr,
+pub(super) struct OperatorListeners {
+    /// The admin listener.
+    pub(super) admin: TcpListener,
+    /// The listener for probes and metrics, if `metrics.listen` is set.
+    pub(super) metrics: Option<TcpListener>,
 }
 
 impl BoundListeners {
-    /// Splits off the admin listener.
-    pub(super) fn split_admin(self) -> (OpampSocket, TcpListener) {
-        let rest = OpampSocket {
-            opamp: self.opamp,
-            opamp_address: self.opamp_address,
-            admin_address: self.admin_address,
-        };
-        (rest, self.admin)
-    }
-
-    /// Binds both listeners.
+    /// Binds all listeners except the one for peers.
     ///
     /// # Errors
     /// Fails if an address is in use or not local.
-    pub(super) fn open(config: &Config) -> Result<Self, RunError> {
+    pub(super) fn open(config: &Config) -> Result<(Self, OperatorListeners), RunError> {
         let (opamp, opamp_address) = listen("opamp.listen", config.opamp.listen)?;
         let (admin, admin_address) = listen("admin.listen", config.admin.listen)?;
-        Ok(Self {
+        let bind_metrics = |address| listen("metrics.listen", address);
+        let metrics = config.metrics.listen.map(bind_metrics).transpose()?;
+        let (metrics, metrics_address) = metrics.unzip();
+        let bound = Self {
             opamp,
             opamp_address,
-            admin,
             admin_address,
-        })
+            metrics_address,
+        };
+        Ok((bound, OperatorListeners { admin, metrics }))
     }
 }
 

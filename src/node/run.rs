@@ -12,14 +12,13 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions};
-use tokio::net::TcpListener;
 
 use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
 use super::catch_up::{self, LagStatus};
 use super::drain::ShutdownReason;
 use super::history::{self, HistoryParts};
-use super::listeners::{BoundListeners, ListenerCertificates, OpampSocket, certificate_file};
+use super::listeners::{BoundListeners, ListenerCertificates, OperatorListeners, certificate_file};
 use super::peer_service::PeerService;
 use super::startup::{self, RaftRuntime, RunningLog};
 use super::usage::UsageMeter;
@@ -38,7 +37,7 @@ use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, Peerin
 use crate::config::{Auth, Config};
 use crate::entropy::Entropy;
 use crate::live::Journal;
-use crate::net::TlsError;
+use crate::net::{ConnectionAcceptor, TlsError};
 use crate::tasks::Tasks;
 use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
 use crate::telemetry::names;
@@ -157,7 +156,7 @@ pub async fn run(
     let stored = NodeIdentity::read(&data_dir, config.node.id)?;
     let store = Arc::new(Store::open(&data_dir, &store_options())?);
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
-    let listeners = BoundListeners::open(&config)?;
+    let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
     let threads = RaftRuntime::start()?;
     let peering = Peering::new(&config, threads.handle())?;
@@ -184,9 +183,8 @@ pub async fn run(
         certificates: certificates.clone(),
     };
     let backend = NodeBackend::new(parts);
-    let (listeners, admin) = listeners.split_admin();
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
-    let admin = serve_operators(&config, admin, &certificates, api, &peering);
+    let admin = serve_operators(&config, operator_listeners, &certificates, api, &peering);
 
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
@@ -255,7 +253,7 @@ fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunO
 
 /// Registers this node in its cluster, or founds one. Waits indefinitely for a leader.
 async fn register_node(
-    (config, listeners): (&Config, &OpampSocket),
+    (config, listeners): (&Config, &BoundListeners),
     consensus: &Consensus,
     bootstrap: Bootstrap,
     peering: &Peering,
@@ -374,6 +372,8 @@ pub(super) struct NodeTasks {
     pub(super) admin: Tasks,
     /// The bound address of the admin listener.
     pub(super) admin_address: SocketAddr,
+    /// The bound address of the metrics listener, if there is one.
+    metrics_address: Option<SocketAddr>,
     /// The duties that run under leases.
     pub(super) duties: Tasks,
     /// Reconciliation, delivery, time and upkeep.
@@ -393,6 +393,7 @@ impl NodeTasks {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             opamp_address: self.opamp_address,
             admin_address: self.admin_address,
+            metrics_address: self.metrics_address,
             admin_certificate: certificate_file(&config.admin.tls),
         }
     }
@@ -400,7 +401,7 @@ impl NodeTasks {
 
 fn serve(
     config: &Config,
-    listeners: OpampSocket,
+    listeners: BoundListeners,
     admin: Tasks,
     certificates: &ListenerCertificates,
     (server, history): (&Arc<AgentServer>, &HistoryParts),
@@ -422,6 +423,7 @@ fn serve(
         opamp_address: listeners.opamp_address,
         admin,
         admin_address: listeners.admin_address,
+        metrics_address: listeners.metrics_address,
         duties,
         background,
         batches,
@@ -429,11 +431,10 @@ fn serve(
     }
 }
 
-/// Serves the admin listener. It starts early, to report health while the node waits for its
-/// cluster.
+/// Serves the admin and metrics listeners. They start early, to report health while the node waits for its cluster.
 fn serve_operators(
     config: &Config,
-    admin: TcpListener,
+    listeners: OperatorListeners,
     certificates: &ListenerCertificates,
     api: Api,
     peering: &Peering,
@@ -443,7 +444,16 @@ fn serve_operators(
     tasks.spawn(api.clone().publish_events(tasks.stopping()));
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
     let acceptor = certificates.admin_acceptor(config);
-    crate::api::serve(admin, acceptor, crate::api::admin(api), &tasks);
+    let router = match listeners.metrics {
+        None => crate::api::admin(api),
+        Some(listener) => {
+            let (admin, metrics) = crate::api::admin_and_metrics(api);
+            let plaintext = ConnectionAcceptor::new("metrics", None, &[]);
+            crate::api::serve(listener, plaintext, metrics, &tasks);
+            admin
+        }
+    };
+    crate::api::serve(listeners.admin, acceptor, router, &tasks);
     tasks
 }
 

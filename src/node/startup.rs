@@ -15,7 +15,7 @@ use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::listeners::{BoundListeners, OpampSocket};
+use super::listeners::BoundListeners;
 use super::run::RunError;
 use crate::access::admin_token;
 use crate::cluster::identity::NodeIdentity;
@@ -213,7 +213,7 @@ pub(super) async fn register(
     config: &Config,
     consensus: &Consensus,
     node: NodeId,
-    listeners: &OpampSocket,
+    listeners: &BoundListeners,
 ) -> Result<Epoch, RunError> {
     let status = consensus.status();
     if status.leader.is_none_or(|leader| leader == node) {

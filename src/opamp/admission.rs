@@ -9,6 +9,8 @@ pub(super) struct Admission {
     connections_max: usize,
     rate_per_second: u32,
     open: usize,
+    /// Whether the process is close to its memory limit.
+    is_memory_low: bool,
     /// The budget for new connections, in thousandths.
     credit: u64,
     /// The estimated backlog of refused clients, in thousandths. It shrinks at the accept rate.
@@ -44,6 +46,7 @@ impl Admission {
             connections_max,
             rate_per_second: rate_per_second.max(1),
             open: 0,
+            is_memory_low: false,
             credit: u64::from(rate_per_second.max(1)) * ONE,
             backlog: 0,
             refusals: (u64::from(rate_per_second) * ONE / REFUSAL_SHARE).max(ONE),
@@ -55,10 +58,10 @@ impl Admission {
     /// Admits a connection. `random` is a random number for the retry delay.
     ///
     /// # Errors
-    /// Fails if the connection limit or the accept rate is reached.
+    /// Fails if the connection limit or the accept rate is reached, or if memory is low.
     pub(super) fn admit(&mut self, now_ms: u64, random: u64) -> Result<(), Overloaded> {
         self.refill(now_ms);
-        if self.open < self.connections_max && self.credit >= ONE {
+        if self.open < self.connections_max && self.credit >= ONE && !self.is_memory_low {
             self.credit -= ONE;
             self.open += 1;
             return Ok(());
@@ -104,6 +107,11 @@ impl Admission {
     /// Records that an admitted connection has closed.
     pub(super) fn release(&mut self) {
         self.open = self.open.saturating_sub(1);
+    }
+
+    /// Stops admitting connections while memory is low.
+    pub(super) fn set_memory_low(&mut self, is_low: bool) {
+        self.is_memory_low = is_low;
     }
 
     /// Returns the number of admitted connections.

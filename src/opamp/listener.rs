@@ -19,7 +19,7 @@ use super::limits::{
     PENDING_BUSY, PENDING_MAX,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
-use super::route;
+use super::{memory, route};
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::entropy;
@@ -223,6 +223,12 @@ pub fn serve<A: AgentHandler>(
     tasks: &Tasks,
 ) {
     let shared = Arc::new(OpampListener::new(agents, acceptor, config, tasks));
+    if let Some(limit_bytes) = config.node.memory_limit_bytes {
+        let shared = shared.clone();
+        memory::watch(limit_bytes, tasks, move |is_low| {
+            shared.admission.lock().set_memory_low(is_low);
+        });
+    }
     let failed = |error: &std::io::Error| {
         metrics::counter!(names::ACCEPT_ERRORS).increment(1);
         tracing::warn!(%error, "the agents' listener cannot accept");

@@ -11,6 +11,7 @@ mod handshake;
 mod limits;
 mod listener;
 mod malformed;
+mod memory;
 mod poll;
 mod reply;
 mod route;

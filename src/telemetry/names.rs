@@ -87,7 +87,7 @@ pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
 pub const FULL_STATES_DEFERRED: &str = "ampora_opamp_full_states_deferred_total";
 /// Counter: bytes of full state received on request.
 pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
-/// Counter, `listener`: `opamp`, `admin`, `peer`; `reason`: `silent`, `overloaded`, `unread`:
+/// Counter, `listener`: `opamp`, `admin`, `metrics`, `peer`; `reason`: `silent`, `overloaded`, `unread`:
 /// connections that the server closed to protect its resources.
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
 /// Gauge, `listener`: the Unix time at which the certificate in use expires.

@@ -6,6 +6,8 @@
 pub(crate) mod certificates;
 mod clients;
 mod commands;
+mod memory;
+mod metrics;
 mod proxies;
 mod real;
 mod refusals;

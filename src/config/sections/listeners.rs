@@ -307,7 +307,7 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         default: "none",
         meaning: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
              requires `metrics.insecure: true`.",
-        effect: KeyStatus::Later,
+        effect: KeyStatus::Now,
         set: |config, raw| {
             raw.listener()
                 .map(|listen| config.metrics.listen = Some(listen))
@@ -319,7 +319,7 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         takes: "`true`, `false`",
         default: "false",
         meaning: "Allows the metrics listener on a network, although it requires no token.",
-        effect: KeyStatus::Later,
+        effect: KeyStatus::Now,
         set: |config, raw| {
             raw.flag()
                 .map(|insecure| config.metrics.insecure = insecure)

@@ -116,8 +116,8 @@ pub(super) const NODE: &[ConfigKey] = &[
         name: "node.memory_limit_bytes",
         takes: "bytes, ≥ 67108864",
         default: "none",
-        meaning: "New connections are refused before the memory of the process reaches this.",
-        effect: KeyStatus::Later,
+        meaning: "Agents cannot open new connections while the process uses more than 90 % of this memory.",
+        effect: KeyStatus::Now,
         set: |config, raw| {
             let limit = raw.integer(MEMORY_LIMIT_BYTES_MIN..=u64::MAX)?;
             config.node.memory_limit_bytes = Some(limit);

@@ -1,0 +1,30 @@
+//! Admission of agents near `node.memory_limit_bytes`.
+
+use reqwest::{Client, Response};
+
+use super::clients::{TIMEOUT, hello, poll};
+use crate::support::{Node, eventually, start};
+
+/// Starts a node with a memory limit, and sends the first message of an agent to it.
+async fn first_poll(limit_bytes: u64) -> (Node, Response) {
+    let node = start(&["--set", &format!("node.memory_limit_bytes={limit_bytes}")]);
+    let client = Client::builder().no_proxy().timeout(TIMEOUT);
+    let url = format!("http://{}", node.opamp_addr);
+    let response = poll(&client.build().unwrap(), &url, hello(1), &[]).await;
+    (node, response.unwrap())
+}
+
+#[tokio::test]
+async fn agents_are_refused_only_near_the_memory_limit() {
+    let (_node, response) = first_poll(16 << 30).await;
+    assert_eq!(response.status(), 200);
+
+    // A debug build needs more than 90 % of the lowest valid limit.
+    let (node, response) = first_poll(64 << 20).await;
+    assert_eq!(response.status(), 503);
+    assert!(response.headers().contains_key("retry-after"));
+    eventually("the warning", TIMEOUT, || {
+        let is_logged = node.log().contains("close to node.memory_limit_bytes");
+        is_logged.then_some(())
+    });
+}
