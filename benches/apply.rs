@@ -1,7 +1,7 @@
-//! How many reports can one core apply to the fleet, while a reader holds the state before each batch?
+//! Measures how many agent reports one core can apply to the fleet (the replicated state) while a snapshot of the
+//! previous state is still in use.
 //!
-//! The budget is 5 µs per report. The 2 000 reports per second that a node may propose then take a hundredth of a
-//! core.
+//! The budget is 5 µs per report. A node may propose 2 000 reports per second, which then take 1 % of a core.
 
 use ampora_hotpath::apply::Reports;
 use criterion::{BatchSize, Criterion, Throughput};

@@ -1,7 +1,7 @@
-//! How many heartbeats can one core answer, from decoding to encoding, without the socket?
+//! Measures how many heartbeats one core can answer, from decoding to encoding, without socket I/O.
 //!
-//! The budget is 1 µs per heartbeat. The 3 333 heartbeats per second of 100 000 agents are then negligible compared
-//! with the cost of their sockets.
+//! The budget is 1 µs per heartbeat. 100 000 agents send 3 333 heartbeats per second, whose cost is then negligible
+//! compared with that of the sockets.
 
 use ampora_hotpath::session::Heartbeats;
 use criterion::{BatchSize, Criterion, Throughput};

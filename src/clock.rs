@@ -1,4 +1,4 @@
-//! The system clocks. No other module reads a clock: they take the time as an argument or use
+//! The system clocks. Other modules never read a clock directly: they take the time as an argument or use
 //! `ampora_raft::time::Clock`.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use time::macros::format_description;
 pub struct SystemClock;
 
 impl SystemClock {
-    /// Returns boot time in microseconds. Use it only for measurements, not for decisions.
+    /// Returns the time since the system booted, in microseconds. Use it only for measurements, not for decisions.
     pub fn micros(self) -> u64 {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -36,7 +36,8 @@ impl Clock for SystemClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        // Unlike rustix, the standard library asks libc, so that drills can shift this clock with libfaketime.
+        // Use the standard library because, unlike rustix, it calls libc. Tests can then shift this clock with
+        // libfaketime.
         let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
     }
@@ -52,7 +53,7 @@ fn read_ms(id: ClockId) -> u64 {
         .saturating_add(nanos / 1_000_000)
 }
 
-/// Milliseconds in UTC, always three digits: `time`'s own RFC 3339 drops trailing zeros.
+/// RFC 3339 in UTC with exactly three digits of milliseconds. The format built into `time` would drop trailing zeros.
 const RFC3339_MS: &[BorrowedFormatItem<'static>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 

@@ -17,13 +17,13 @@ use ampora::{
 };
 use clap::FromArgMatches;
 
-/// The glibc allocator retains the pages of freed large messages: 200 kB for each agent that ever
-/// sent 256 KiB.
+/// Replaces the glibc allocator, which retains the pages of large messages after they are freed: 200 kB for each agent
+/// that has ever sent a message of 256 KiB.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let Err(error) = cli::run(parse_args(), &process()) else {
+    let Err(error) = cli::run(parse_args(), &process_context()) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
@@ -39,9 +39,9 @@ fn parse_args() -> Cli {
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-fn process() -> ProcessContext {
-    // A name that is not UTF-8 cannot be ours. Values are converted lossily, so that a variable is
-    // not mistaken for unset.
+fn process_context() -> ProcessContext {
+    // Variables whose name is not UTF-8 are skipped, because Ampora reads no such variable. Values are converted
+    // lossily, so that a variable is not mistaken for unset.
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
         .map(|(name, value)| (name, value.to_string_lossy().into_owned()))

@@ -1,6 +1,6 @@
 //! Task groups with cancellation. All tasks are spawned through this module.
 //!
-//! A task that ignores cancellation delays a drain until its deadline, so every task must select on
+//! A task that ignores cancellation delays a graceful shutdown until its deadline, so every task must select on
 //! [`Tasks::stopping`] or have its own time limit.
 
 use std::io;
@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// The maximum number of concurrent CPU-heavy jobs, so that they do not starve agents.
-const HEAVY_MAX: usize = 2;
+const HEAVY_JOBS_MAX: usize = 2;
 
-static HEAVY: Semaphore = Semaphore::const_new(HEAVY_MAX);
+static HEAVY_PERMITS: Semaphore = Semaphore::const_new(HEAVY_JOBS_MAX);
 
 /// Runs CPU-heavy work, such as parsing a reported body, on a blocking thread. At most two such
 /// jobs run at a time in the process.
@@ -26,13 +26,13 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let permit = HEAVY.acquire().await.map_err(io::Error::other)?;
+    let permit = HEAVY_PERMITS.acquire().await.map_err(io::Error::other)?;
     // The job holds the permit, even if the caller stops waiting.
-    let worked = Tasks::new().spawn_blocking(move || {
+    let job = Tasks::new().spawn_blocking(move || {
         let _permit = permit;
         work()
     });
-    worked.await.map_err(io::Error::other)
+    job.await.map_err(io::Error::other)
 }
 
 /// A handle to spawn and stop a group of tasks. Clones share the group.
@@ -88,17 +88,17 @@ impl Tasks {
         self.stop.cancel();
     }
 
-    /// Returns how many tasks run.
+    /// Returns the number of running tasks.
     #[must_use]
     pub fn running(&self) -> usize {
         self.tracker.len()
     }
 
-    /// Waits up to `within` for the tasks of this group to end, and returns whether they did. Call
+    /// Waits up to `time_limit` for the tasks of this group to end, and returns whether they did. Call
     /// [`Tasks::stop`] first, because new tasks can still be spawned.
-    pub async fn finished(&self, within: Duration) -> bool {
+    pub async fn finished(&self, time_limit: Duration) -> bool {
         self.tracker.close();
-        tokio::time::timeout(within, self.tracker.wait())
+        tokio::time::timeout(time_limit, self.tracker.wait())
             .await
             .is_ok()
     }
@@ -109,21 +109,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stopped_parent_stops_its_groups_and_not_the_reverse() {
-        let node = Tasks::new();
-        let child = node.group();
+    async fn stopping_propagates_from_parent_to_child_only() {
+        let parent = Tasks::new();
+        let child = parent.group();
         child.stop();
-        assert!(!node.stopping().is_cancelled());
-        let other = node.group();
+        assert!(!parent.stopping().is_cancelled());
+        let other = parent.group();
         let stopping = other.stopping();
         other.spawn(async move { stopping.cancelled().await });
         assert_eq!(other.running(), 1);
-        node.stop();
+        parent.stop();
         assert!(other.finished(Duration::from_secs(5)).await);
     }
 
     #[tokio::test]
-    async fn two_heavy_jobs_take_all_permits_even_if_their_callers_leave() {
+    async fn heavy_jobs_hold_their_permits_after_the_caller_is_cancelled() {
         let mut releases = Vec::new();
         for _ in 0..2 {
             let (started, has_started) = tokio::sync::oneshot::channel();
@@ -134,15 +134,15 @@ mod tests {
                 _ = has_started => {}
             }
         }
-        assert_eq!(HEAVY.available_permits(), 0);
+        assert_eq!(HEAVY_PERMITS.available_permits(), 0);
         drop(releases);
         heavy(|| ()).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_task_that_does_not_end_is_reported() {
-        let node = Tasks::new();
-        node.spawn(std::future::pending::<()>());
-        assert!(!node.finished(Duration::from_millis(1)).await);
+        let parent = Tasks::new();
+        parent.spawn(std::future::pending::<()>());
+        assert!(!parent.finished(Duration::from_millis(1)).await);
     }
 }

@@ -1,11 +1,11 @@
-//! Measures the cost of history in Postgres.
+//! Measures the cost of storing and querying the history of agent events in Postgres.
 //!
 //! Measures events per second written by the export, compared with plain COPY and with single inserts into the same
-//! table. Also measures the size of events, and the time of queries for pages of an agent and of the fleet at a past
-//! time in a large table.
+//! table. Also measures the size of events, and two kinds of queries on a large table: a page of one agent's history,
+//! and a page of the fleet as it was at a past time.
 //!
 //! Requires an empty database: `history --url postgres:///bench?host=/run/postgresql`.
-mod crowd;
+mod generator;
 mod pages;
 mod writes;
 
@@ -72,13 +72,13 @@ async fn main() -> anyhow::Result<()> {
     })?;
     postgres.migrate().await?;
     let mut connection = postgres.primary().await?;
-    let raw = writes::connect_unpooled(&arguments.url).await?;
-    let written = writes::compare(&mut connection, &raw, &arguments).await?;
-    let filled = writes::fill(&raw, &arguments).await?;
-    let sizes = writes::sizes(&raw).await?;
+    let unpooled = writes::connect_unpooled(&arguments.url).await?;
+    let write_rates = writes::compare(&mut connection, &unpooled, &arguments).await?;
+    let fill_time = writes::fill(&unpooled, &arguments).await?;
+    let sizes = writes::sizes(&unpooled).await?;
     let query_times = pages::query_pages(&mut connection, &arguments).await?;
     let results =
-        json!({"written": written, "filled": filled, "sizes": sizes, "asked": query_times});
+        json!({"written": write_rates, "filled": fill_time, "sizes": sizes, "asked": query_times});
     let text = serde_json::to_string_pretty(&results)?;
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Measures queries for pages, one after another on one connection.
+//! Measures the latency of paginated history queries, which run one after another on one connection.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::read::{fleet_at, history};
 use serde_json::{Value, json};
 
-use crate::{Arguments, crowd, now_ms, start};
+use crate::{Arguments, generator, now_ms, start};
 
 /// Number of queries of each kind.
 const QUERIES: u64 = 500;
@@ -31,7 +31,7 @@ fn percentiles(mut times: Vec<Duration>) -> Value {
     json!({"p50_ms": at(50), "p95_ms": at(95), "max_ms": at(100)})
 }
 
-async fn page(
+async fn time_page(
     connection: &mut PooledConnection,
     arguments: &Arguments,
     number: u64,
@@ -39,7 +39,7 @@ async fn page(
     until_ms: Option<u64>,
 ) -> anyhow::Result<Duration> {
     let query = Query {
-        agent: crowd::agent(pseudorandom(number) % arguments.agents),
+        agent: generator::agent(pseudorandom(number) % arguments.agents),
         since_ms: None,
         until_ms,
         kinds: kinds.to_vec(),
@@ -55,7 +55,8 @@ async fn page(
     Ok(started.elapsed())
 }
 
-/// Queries pages of agents (newest, of one kind, and before a past time) and pages of the fleet at past times.
+/// Times queries for an agent's history (the newest events, events of one kind, and events before a past time) and for
+/// the fleet as it was at past times.
 pub(crate) async fn query_pages(
     connection: &mut PooledConnection,
     arguments: &Arguments,
@@ -65,12 +66,12 @@ pub(crate) async fn query_pages(
         |number: u64| now_ms - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
     for number in 0..QUERIES {
-        times[0].push(page(connection, arguments, number, &[], None).await?);
+        times[0].push(time_page(connection, arguments, number, &[], None).await?);
         let kind = [EventKind::Description];
-        times[1].push(page(connection, arguments, number + QUERIES, &kind, None).await?);
+        times[1].push(time_page(connection, arguments, number + QUERIES, &kind, None).await?);
         let until = Some(past(number));
-        times[2].push(page(connection, arguments, number + 2 * QUERIES, &[], until).await?);
-        let after = crowd::agent(pseudorandom(number) % arguments.agents);
+        times[2].push(time_page(connection, arguments, number + 2 * QUERIES, &[], until).await?);
+        let after = generator::agent(pseudorandom(number) % arguments.agents);
         let started = start();
         fleet_at(connection, past(number), Some(after), LIMIT).await?;
         times[3].push(started.elapsed());

@@ -1,11 +1,11 @@
-//! Compares three ways of writing events to the same table.
+//! Compares three ways of writing events to the same table: Ampora's export, a plain COPY, and single inserts.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
 use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_storage::history::event::{EventKind, Spooled, StreamId};
+use ampora_storage::history::event::{EventKind, SpooledEvent, StreamId};
 use ampora_storage::history::export::Batch;
 use ampora_storage::history::spool::Stream;
 use ampora_storage::postgres::PooledConnection;
@@ -18,20 +18,20 @@ use tokio_postgres::types::{Json, ToSql, Type};
 use tokio_postgres::{Client, NoTls};
 use uuid::Uuid;
 
-use crate::{Arguments, crowd, now_ms, start};
+use crate::{Arguments, generator, now_ms, start};
 
 /// Number of events in a batch, as in the export.
 const BATCH: u64 = 10_000;
 /// Number of batches between two writes of the latest states, as in the export.
-const BATCHES: u64 = 8;
+const BATCHES_PER_ROUND: u64 = 8;
 
 /// Number of single inserts in a round.
 const SINGLE_INSERTS: u64 = 2_000;
 
 /// Retention in days.
-const KEPT_DAYS: u64 = 30;
+const RETENTION_DAYS: u64 = 30;
 
-/// The number of the cluster in the database.
+/// The lineage: the number that identifies the cluster's history in the database.
 const LINEAGE: u64 = 1_700_000_000_000;
 
 /// Opens a connection outside of the pool.
@@ -49,16 +49,16 @@ fn stream(number: u128) -> Stream {
     }
 }
 
-/// Returns the events of one round with current times.
-fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<Spooled>> {
+/// Returns the events of one round, with timestamps just before the current time.
+fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<SpooledEvent>> {
     let now_ms = now_ms()?;
-    let event = |n| crowd::event(first + n, agents, now_ms - BATCH * BATCHES + n);
-    Ok((1..=BATCH * BATCHES).map(event).collect())
+    let event = |n| generator::event(first + n, agents, now_ms - BATCH * BATCHES_PER_ROUND + n);
+    Ok((1..=BATCH * BATCHES_PER_ROUND).map(event).collect())
 }
 
 /// Returns the last event of each agent and kind, like the export.
-fn newest(events: &[Spooled]) -> Vec<Spooled> {
-    let mut newest = BTreeMap::<(InstanceUid, EventKind), &Spooled>::new();
+fn newest(events: &[SpooledEvent]) -> Vec<SpooledEvent> {
+    let mut newest = BTreeMap::<(InstanceUid, EventKind), &SpooledEvent>::new();
     for spooled in events {
         newest.insert((spooled.event.agent, spooled.event.kind), spooled);
     }
@@ -67,10 +67,11 @@ fn newest(events: &[Spooled]) -> Vec<Spooled> {
     newest
 }
 
+/// Writes events as the export does. Returns the time for the events alone, and the time including the latest states.
 async fn export(
     connection: &mut PooledConnection,
     stream: Stream,
-    events: &[Spooled],
+    events: &[SpooledEvent],
     from: u64,
 ) -> anyhow::Result<(Duration, Duration)> {
     let started = start();
@@ -83,7 +84,7 @@ async fn export(
             events: chunk,
             documents: &[],
         };
-        at = write_events(connection, &batch, KEPT_DAYS, LINEAGE).await?;
+        at = write_events(connection, &batch, RETENTION_DAYS, LINEAGE).await?;
     }
     let events_took = started.elapsed();
     let batch = Batch {
@@ -112,7 +113,11 @@ const COLUMNS: &str = "at, stream, seq, node_id, instance_uid, kind, fence, body
 
 /// Writes the same rows with a plain COPY, one transaction per batch. Parsing the JSON is not part of the measured
 /// time.
-async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Result<Duration> {
+async fn copy(
+    client: &Client,
+    stream: Stream,
+    events: &[SpooledEvent],
+) -> anyhow::Result<Duration> {
     let stream = Uuid::from_u128(stream.id.0);
     let sql = format!("COPY agent_status_history ({COLUMNS}) FROM STDIN (FORMAT binary)");
     let mut took = Duration::ZERO;
@@ -149,7 +154,7 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
 async fn insert_one_by_one(
     client: &Client,
     stream: Stream,
-    events: &[Spooled],
+    events: &[SpooledEvent],
 ) -> anyhow::Result<Duration> {
     let stream = Uuid::from_u128(stream.id.0);
     let sql = format!(
@@ -185,7 +190,8 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// Runs all three ways in turns. The first round is not counted.
+/// Runs all three ways of writing in each round and returns their median rates. The first round is a warm-up and is not
+/// counted.
 pub(crate) async fn compare(
     connection: &mut PooledConnection,
     client: &Client,
@@ -193,13 +199,13 @@ pub(crate) async fn compare(
 ) -> anyhow::Result<Value> {
     let mut rates = [const { Vec::new() }; 4];
     for round in 0..=arguments.rounds {
-        let from = round * BATCH * BATCHES;
+        let from = round * BATCH * BATCHES_PER_ROUND;
         let events = round_events(arguments.agents, from)?;
         let count = events.len() as u64;
         let (events_took, took) = export(connection, stream(1), &events, from).await?;
         let copied = copy(client, stream(2), &events).await?;
-        let few = &events[..usize::try_from(SINGLE_INSERTS)?];
-        let inserted = insert_one_by_one(client, stream(3), few).await?;
+        let first_events = &events[..usize::try_from(SINGLE_INSERTS)?];
+        let inserted = insert_one_by_one(client, stream(3), first_events).await?;
         if round > 0 {
             rates[0].push(per_second(count, took));
             rates[1].push(per_second(count, events_took));
@@ -230,21 +236,21 @@ pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Resu
         let at = |n: u64| now_ms - span_ms + (batch * BATCH + n) * span_ms / (batches * BATCH);
         if at(BATCH) / DAY_MS != day {
             day = at(BATCH) / DAY_MS;
-            partition(client, at(0)).await?;
-            partition(client, at(BATCH)).await?;
+            create_partition(client, at(0)).await?;
+            create_partition(client, at(BATCH)).await?;
         }
         let events: Vec<_> = (0..BATCH)
-            .map(|n| crowd::event(batch * BATCH + n + 1, agents, at(n)))
+            .map(|n| generator::event(batch * BATCH + n + 1, agents, at(n)))
             .collect();
         copy(client, stream(4), &events).await?;
     }
-    client.batch_execute(LATEST).await?;
+    client.batch_execute(WRITE_LATEST_SQL).await?;
     client.batch_execute("VACUUM (ANALYZE)").await?;
     Ok(json!({"seconds": started.elapsed().as_secs()}))
 }
 
 /// Writes the latest states for events that were not written by the export.
-const LATEST: &str = "\
+const WRITE_LATEST_SQL: &str = "\
 INSERT INTO agent_latest (instance_uid, at, node_id, kind, state)
 SELECT instance_uid, max(at), 1, 'health', jsonb_object_agg(kind, state) FROM (
     SELECT DISTINCT ON (instance_uid, kind) instance_uid, kind, at,
@@ -253,7 +259,7 @@ SELECT instance_uid, max(at), 1, 'health', jsonb_object_agg(kind, state) FROM (
     FROM agent_status_history ORDER BY instance_uid, kind, at DESC) AS newest
 GROUP BY instance_uid ON CONFLICT (instance_uid) DO UPDATE SET state = excluded.state";
 
-async fn partition(client: &Client, at_ms: u64) -> anyhow::Result<()> {
+async fn create_partition(client: &Client, at_ms: u64) -> anyhow::Result<()> {
     let day = ampora_storage::postgres::days::Day::of(at_ms);
     let (name, next) = (day.partition(), day.after(1));
     let sql = format!(

@@ -1,4 +1,5 @@
-//! The cost of reports: applies batches of one node to a fleet while a reader holds the previous state.
+//! Benchmark workload: applies one node's batches of agent reports to the fleet (the replicated state) while a snapshot
+//! of the previous state is still in use.
 
 use std::sync::Arc;
 
@@ -11,14 +12,15 @@ use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
 
 /// Number of agents in the fleet.
 const AGENTS: u64 = 4_000;
-/// Distance between agents that report one after the other, so that they do not share a leaf of the tree.
+/// Distance between agents that report one after the other, so that they are not in the same leaf of the tree that
+/// stores the agents.
 const STRIDE: u64 = 1_237;
 
 /// A fleet and the entries that will be applied to it.
 pub struct Reports {
     fleet: Fleet,
-    /// The state that a reader holds.
-    view: Fleet,
+    /// A snapshot of the previous state. It forces `apply` to copy the data that it changes.
+    snapshot: Fleet,
     index: u64,
     entries: Vec<Entry>,
 }
@@ -34,7 +36,7 @@ impl Reports {
     pub fn new(count: u64) -> Self {
         let mut reports = Self {
             fleet: Fleet::default(),
-            view: Fleet::default(),
+            snapshot: Fleet::default(),
             index: 0,
             entries: Vec::new(),
         };
@@ -58,16 +60,16 @@ impl Reports {
             let Outcome::Batch(outcomes) = outcome else {
                 panic!("{outcome:?}");
             };
-            let granted = |outcome: &OpOutcome| {
+            let is_accepted = |outcome: &OpOutcome| {
                 matches!(outcome, OpOutcome::Granted { .. } | OpOutcome::Done)
             };
-            assert!(outcomes.iter().all(granted), "{outcomes:?}");
+            assert!(outcomes.iter().all(is_accepted), "{outcomes:?}");
         }
-        let later = (0..count).map(|n| {
+        let report_batches = (0..count).map(|n| {
             let reports = (0..Reports::PER_BATCH).map(|position| report(n, position));
             batch(number + 1 + n, reports.collect())
         });
-        reports.entries = later.collect();
+        reports.entries = report_batches.collect();
         reports
     }
 
@@ -79,7 +81,7 @@ impl Reports {
         let entries = std::mem::take(&mut self.entries);
         let mut rows = 0;
         for (_, entry) in (0..count).zip(&entries) {
-            self.view = self.fleet.clone();
+            self.snapshot = self.fleet.clone();
             self.index += 1;
             let applied = self.fleet.apply(self.index, entry);
             assert!(matches!(applied.outcome, Outcome::Batch(_)));

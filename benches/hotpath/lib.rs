@@ -1,7 +1,7 @@
-//! The work of the hot path, shared by the benchmarks and the instruction counter: heartbeats through a session, and
-//! batches of reports through the fleet.
+//! Hot-path workloads that the benchmarks and the instruction counter share: answering heartbeats, and applying batches
+//! of agent reports.
 //!
-//! This crate depends only on the two pure crates, so it builds quickly.
+//! This crate depends only on the two crates without I/O, so it builds quickly.
 
 pub mod apply;
 pub mod session;

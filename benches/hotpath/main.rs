@@ -1,7 +1,8 @@
 //! Runs one part of the hot path in a process, so that its instructions can be counted: `hotpath session|apply
 //! prepare|run`.
 //!
-//! `prepare` and `run` make the same preparations, so the difference between them is the actual work.
+//! `prepare` and `run` make the same preparations, but only `run` executes the workload. The difference between their
+//! instruction counts is therefore the cost of the workload.
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -15,16 +16,16 @@ const BATCHES: u64 = 1_000;
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let (work, share) = match arguments[..] {
-        [work, "prepare"] => (work, 0),
-        [work, "run"] => (work, 1),
+    let (workload, repetitions) = match arguments[..] {
+        [workload, "prepare"] => (workload, 0),
+        [workload, "run"] => (workload, 1),
         _ => return ExitCode::from(2),
     };
-    let done = match work {
-        "session" => Heartbeats::new(HEARTBEATS).run(share * HEARTBEATS),
-        "apply" => Reports::new(BATCHES).run(share * BATCHES),
+    let result = match workload {
+        "session" => Heartbeats::new(HEARTBEATS).run(repetitions * HEARTBEATS),
+        "apply" => Reports::new(BATCHES).run(repetitions * BATCHES),
         _ => return ExitCode::from(2),
     };
-    black_box(done);
+    black_box(result);
     ExitCode::SUCCESS
 }

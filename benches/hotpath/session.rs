@@ -8,7 +8,7 @@ use ampora_proto::wire;
 use bytes::Bytes;
 use prost::Message;
 
-/// Number of agents that take turns, so that no session is always in the cache.
+/// Number of agents that send heartbeats in rotation, so that no session stays in the processor cache.
 const AGENTS: u64 = 1_000;
 
 /// Sessions of agents that have reported their state, and the heartbeats that they will send.
@@ -56,7 +56,7 @@ impl Heartbeats {
     }
 
     fn respond(&mut self, agent: u64, frame: &Bytes) -> Bytes {
-        let incoming = decode_websocket(frame.clone()).expect("a frame of ours");
+        let incoming = decode_websocket(frame.clone()).expect("the frame should be valid");
         self.now_ms += 1;
         let mut context = MessageContext {
             now_ms: self.now_ms,
@@ -66,7 +66,7 @@ impl Heartbeats {
             full_state_allowed: &mut || true,
             components_known: &|_| false,
         };
-        let index = usize::try_from(agent).expect("a few agents");
+        let index = usize::try_from(agent).expect("the agent number should fit in usize");
         let handled = self.sessions[index].handle_message(incoming, &mut context);
         encode_websocket(&handled.reply.message, None)
     }

@@ -1,5 +1,7 @@
 //! Measures the time from assigning a configuration to many connected agents at once until the last one has received
-//! it. Also reports the time until all agents are known, and the memory without and with them.
+//! it.
+//!
+//! Also reports the time until all agents are registered, and the server's memory before and after they connect.
 
 use std::time::Duration;
 
@@ -32,8 +34,8 @@ pub(crate) struct Assign {
 /// Time limit until all agents have the configuration.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-const GRANTED: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
-const DROPPED: &str = r#"ampora_history_dropped_total{reason="queue_full"}"#;
+const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
+const DROPPED_METRIC: &str = r#"ampora_history_dropped_total{reason="queue_full"}"#;
 
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
@@ -81,7 +83,7 @@ impl Assign {
         let applied_after = self.wait_until_applied(&server, began_us).await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
         let peak_bytes = server.peak_memory()?;
-        let dropped = server.metric(DROPPED).await?;
+        let dropped = server.metric(DROPPED_METRIC).await?;
         let summary = fleet.stop().await;
         ensure!(
             summary.offers_applied == agent_count,
@@ -106,7 +108,7 @@ impl Assign {
 
     /// Waits until all agents are in the fleet.
     async fn wait_until_known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
-        while server.metric(GRANTED).await? < self.agents as f64 {
+        while server.metric(CLAIMS_METRIC).await? < self.agents as f64 {
             ensure!(
                 SystemClock.elapsed(began_us) < DEADLINE,
                 "not all agents were claimed"
@@ -116,9 +118,9 @@ impl Assign {
         Ok(SystemClock.elapsed(began_us))
     }
 
-    /// Waits until the fleet shows the configuration as applied on all agents.
+    /// Waits until the API reports that all agents have applied the configuration.
     async fn wait_until_applied(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
-        let settled = async {
+        let all_applied = async {
             loop {
                 let group = server.request(Method::GET, "/groups/all", None).await?;
                 if group["confirmed"].as_u64() == u64::try_from(self.agents).ok() {
@@ -127,6 +129,6 @@ impl Assign {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, settled).await?
+        tokio::time::timeout(DEADLINE, all_applied).await?
     }
 }

@@ -1,4 +1,6 @@
-//! A cluster of processes, each on a loopback address of its own, which stays the same across restarts.
+//! Runs a cluster of Ampora processes on this machine.
+//!
+//! Each node has a *slot*: a number that determines its loopback address. The address stays the same across restarts.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,7 +38,8 @@ pub(crate) async fn start_agents(
     agents: usize,
     slots: Range<u8>,
 ) -> anyhow::Result<SimulatedFleet> {
-    // An agent moves on to the next URL, so each slot must be followed by both of its neighbours.
+    // An agent whose node stops connects to the next URL. The list runs through the slots forwards and then backwards,
+    // so that the agents of a stopped node are split between both of its neighbours.
     let order = slots
         .clone()
         .chain([slots.start])
@@ -61,8 +64,8 @@ pub(crate) async fn start_agents(
 }
 
 impl Cluster {
-    /// Starts an odd number of voters.
-    pub(crate) async fn of(program: &Path, size: u8) -> anyhow::Result<Self> {
+    /// Starts a cluster of `size` voters. `size` must be odd.
+    pub(crate) async fn create(program: &Path, size: u8) -> anyhow::Result<Self> {
         let mut cluster = Self::default();
         cluster
             .start(0, program, tempfile::tempdir()?, None)
@@ -160,7 +163,7 @@ impl Cluster {
         .await
     }
 
-    /// Assigns a configuration of 4 kB to all agents at once, and waits until all are shown as running it.
+    /// Assigns a configuration of 4 kB to all agents at once, and waits until the API reports that all of them run it.
     pub(crate) async fn assign(&self, agents: usize) -> anyhow::Result<()> {
         let body = version(&format!(
             "receivers: {{nop: }}\n{}",

@@ -18,12 +18,12 @@ use tokio::time::{sleep, timeout};
 
 use super::process::Server;
 
-const DELIVERED: &str =
+const DELIVERED_METRIC: &str =
     "ampora_live_bus_events_total{event_type=\"agent.changed\",direction=\"delivered\"}";
-/// The number of changes in progress, below the limit of concurrent calls.
+/// The number of concurrent label changes. It is below the server's limit for concurrent API calls.
 const WRITERS: usize = 16;
 /// Time limit for the whole measurement.
-const LIMIT: Duration = Duration::from_secs(600);
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// Options of the measurement.
 #[derive(Debug, Args)]
@@ -60,11 +60,11 @@ impl EventLoad {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
-        timeout(LIMIT, self.measure(&first, &third)).await?
+        timeout(TIME_LIMIT, self.measure(&first, &third)).await?
     }
 
     async fn measure(&self, writer: &Server, reader: &Server) -> anyhow::Result<Value> {
-        let uids = self.uids(reader).await?;
+        let uids = self.wait_for_uids(reader).await?;
         let memory = reader.memory()?;
         let mut other_subscribers = JoinSet::new();
         for _ in 1..self.subscribers {
@@ -75,15 +75,15 @@ impl EventLoad {
         reader.reset_peak_memory()?;
         let before = (
             reader.cpu_seconds()?,
-            reader.metric(DELIVERED).await?,
+            reader.metric(DELIVERED_METRIC).await?,
             SystemClock.micros(),
         );
         let (sent, received) = tokio::try_join!(
-            self.change(writer, &uids),
+            self.change_labels(writer, &uids),
             read_arrival_times(timed_stream, uids.len())
         )?;
         let seconds = (SystemClock.micros() - before.2) as f64 / 1e6;
-        let delivered = reader.metric(DELIVERED).await? - before.1;
+        let delivered = reader.metric(DELIVERED_METRIC).await? - before.1;
         let cpu_used = reader.cpu_seconds()? - before.0;
         ensure!(
             other_subscribers.try_join_next().is_none(),
@@ -113,7 +113,7 @@ impl EventLoad {
     }
 
     /// Waits until all agents are connected and their first reports are published, and returns their UIDs.
-    async fn uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
+    async fn wait_for_uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
         while server.request(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents
         {
             sleep(Duration::from_millis(200)).await;
@@ -144,7 +144,7 @@ impl EventLoad {
     }
 
     /// Changes each agent once. Returns the times at which the requests were sent.
-    async fn change<'a>(
+    async fn change_labels<'a>(
         &self,
         server: &Server,
         uids: &'a [String],

@@ -1,7 +1,7 @@
 //! Measures how the latency of API requests and the memory of a node grow with the number of agents.
 //!
-//! The agents are written as rows into the data directory of a stopped node, which then starts with them. To the
-//! node, they are known agents that are not connected.
+//! The agents are written as rows into the data directory of a stopped node, which then starts with them. The node
+//! treats them as registered agents that are not connected.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl FleetSizes {
         let data = server.stop().await?;
         let fleet_bytes = fill_in_subprocess(data.path(), agents).await?;
         let server = Server::with_data(data, None, &[]).await?;
-        // The first list waits for the index of agents.
+        // The first list request blocks until the node has built its index of agents.
         let first_page = server.request(Method::GET, SORTED_PAGE, None).await?;
         let memory = server.memory()?;
         let mut requests = timed_requests();

@@ -1,4 +1,4 @@
-//! Misbehaving clients that cause costs without sending a valid message.
+//! Misbehaving clients that consume server resources without sending a valid message.
 //!
 //! They connect again as soon as they are disconnected.
 
@@ -23,52 +23,52 @@ pub(crate) enum FloodKind {
     /// It sends nothing.
     Silent,
     /// It sends one byte of a header per second.
-    DrippingHeader,
+    SlowHeader,
     /// It sends one chunk of a body per second.
-    DrippingBody,
+    SlowBody,
     /// It sends one chunk per second of a compressed body that expands a thousandfold.
-    DrippingBomb,
+    SlowGzipBomb,
     /// It sends one message in an endless number of fragments.
     Fragments,
     /// It sends one message in an endless number of empty fragments.
     EmptyFragments,
     /// It sends requests but never reads the responses.
-    Unread,
+    NeverReads,
     /// It sends invalid messages as fast as they are answered.
     Malformed,
     /// It opens one WebSocket connection after the other, regardless of the response.
-    Connects,
+    Reconnects,
 }
 
 impl FloodKind {
     /// All kinds with their names and the number of connections.
     pub(crate) const ALL: [(Self, &'static str, usize); 9] = [
         (Self::Silent, "silent", 6_000),
-        (Self::DrippingHeader, "dripping_header", 4_000),
-        (Self::DrippingBody, "dripping_body", 1_000),
-        (Self::DrippingBomb, "dripping_bomb", 1_000),
+        (Self::SlowHeader, "dripping_header", 4_000),
+        (Self::SlowBody, "dripping_body", 1_000),
+        (Self::SlowGzipBomb, "dripping_bomb", 1_000),
         (Self::Fragments, "fragments", 50),
         (Self::EmptyFragments, "empty_fragments", 50),
-        (Self::Unread, "unread", 500),
+        (Self::NeverReads, "unread", 500),
         (Self::Malformed, "malformed", 100),
-        (Self::Connects, "connects", 200),
+        (Self::Reconnects, "connects", 200),
     ];
 }
 
 /// Misbehaving clients that run until they are dropped.
 pub(crate) struct Flood {
     opened: Arc<AtomicU64>,
-    _peers: JoinSet<()>,
+    _clients: JoinSet<()>,
 }
 
 impl Flood {
     /// Starts clients of one kind.
     pub(crate) fn start(kind: FloodKind, sockets: usize, server: SocketAddr) -> Self {
         let opened = Arc::new(AtomicU64::new(0));
-        let mut peers = JoinSet::new();
+        let mut clients = JoinSet::new();
         for number in 0..sockets {
             let opened = opened.clone();
-            peers.spawn(async move {
+            clients.spawn(async move {
                 loop {
                     match connect(server, number).await {
                         Ok(stream) => {
@@ -83,7 +83,7 @@ impl Flood {
         }
         Self {
             opened,
-            _peers: peers,
+            _clients: clients,
         }
     }
 
@@ -106,7 +106,7 @@ const POST: &str = "POST /v1/opamp HTTP/1.1\r\nHost: a\r\nContent-Type: applicat
 const UPGRADE: &str = "GET /v1/opamp HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\n\r\n";
 
 /// The start of a gzip file.
-const GZIP: [u8; 10] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 255];
+const GZIP_HEADER: [u8; 10] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 255];
 
 async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()> {
     match kind {
@@ -114,17 +114,17 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
             stream.read_u8().await?;
             Ok(())
         }
-        FloodKind::DrippingHeader => {
+        FloodKind::SlowHeader => {
             let head = "GET /v1/opamp HTTP/1.1\r\nX-Long: ";
             drip(stream, head.as_bytes(), b"x").await
         }
-        FloodKind::DrippingBody => {
+        FloodKind::SlowBody => {
             let head = format!("{POST}\r\n");
             drip(stream, head.as_bytes(), b"1\r\nx\r\n").await
         }
-        FloodKind::DrippingBomb => {
+        FloodKind::SlowGzipBomb => {
             let mut head = format!("{POST}Content-Encoding: gzip\r\n\r\na\r\n").into_bytes();
-            head.extend(GZIP);
+            head.extend(GZIP_HEADER);
             // an unfinished stored block is sufficient, because the server does not process the body before it is
             // complete
             drip(stream, &head, b"\r\n4\r\n\x63\x60\x18\x05").await
@@ -140,7 +140,7 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
             let more = frame(0x00, &[]).repeat(1_000);
             send_endlessly(stream, &frame(0x02, &[]), &more).await
         }
-        FloodKind::Unread => {
+        FloodKind::NeverReads => {
             let request = "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n".repeat(100);
             send_endlessly(stream, b"", request.as_bytes()).await
         }
@@ -154,7 +154,7 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
                 }
             }
         }
-        FloodKind::Connects => {
+        FloodKind::Reconnects => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             stream.read_u8().await?;
             Ok(())
@@ -179,9 +179,9 @@ async fn send_endlessly(mut stream: TcpStream, first: &[u8], more: &[u8]) -> std
     }
 }
 
-/// Returns a masked frame whose mask is zero.
-fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-    let mut out = vec![first];
+/// Returns a WebSocket frame with an all-zero mask. `first_byte` contains the FIN bit and the opcode.
+fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+    let mut out = vec![first_byte];
     match u8::try_from(payload.len()) {
         Ok(short) if short < 126 => out.push(0x80 | short),
         Ok(_) | Err(_) => {

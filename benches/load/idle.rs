@@ -1,5 +1,6 @@
-//! Measures the memory of an idle agent, as the difference between two fleet sizes, the processor time of idle agents,
-//! and the time to connect them all.
+//! Measures the server's memory and processor time for idle agents, and the time to connect them all.
+//!
+//! The memory per agent is derived from the difference between two fleet sizes.
 
 use std::time::Duration;
 
@@ -40,8 +41,8 @@ struct IdleCost {
 
 impl Idle {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let few = self.cost(self.few).await?;
-        let many = self.cost(self.many).await?;
+        let few = self.measure(self.few).await?;
+        let many = self.measure(self.many).await?;
         let agents = self.many.saturating_sub(self.few).max(1) as f64;
         let bytes = many.bytes.saturating_sub(few.bytes) as f64;
         Ok(json!({
@@ -58,7 +59,7 @@ impl Idle {
         }))
     }
 
-    async fn cost(&self, agents: usize) -> anyhow::Result<IdleCost> {
+    async fn measure(&self, agents: usize) -> anyhow::Result<IdleCost> {
         let server = Server::ampora(None, &[]).await?;
         let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],

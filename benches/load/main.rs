@@ -1,4 +1,4 @@
-//! Load programs: one subcommand for each question.
+//! Load programs: each subcommand runs one measurement against real server processes.
 //!
 //! Every result is a ratio or a difference within one run on one machine. The results are printed as JSON.
 

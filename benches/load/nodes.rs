@@ -1,6 +1,7 @@
 //! Measures clusters of different sizes under the same load.
 //!
-//! All nodes share this machine, so processor time and memory carry over to real clusters better than durations do.
+//! All nodes share this machine, so processor time and memory are more representative of real clusters than durations
+//! are.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,7 +40,7 @@ impl ClusterSizes {
     }
 
     async fn measure(&self, size: u8) -> anyhow::Result<Value> {
-        let cluster = Cluster::of(&self.program, size).await?;
+        let cluster = Cluster::create(&self.program, size).await?;
         let fleet = start_agents(self.agents, 0..size).await?;
         let connect = phase(&cluster, cluster.wait_until_healthy(self.agents)).await?;
         let idle = phase(&cluster, async {

@@ -1,4 +1,5 @@
-//! An operator who reads and writes through all members in turn, including one that is stopping, down or starting.
+//! A simulated operator that sends reads and writes to all cluster members in rotation, even to a member that is
+//! stopping, down or starting.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::process::POOL_IDLE;
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The pause before the only retry of a request, if a node has answered: its `Retry-After`.
+/// The pause before the single retry of a request that received an error response. It equals the node's `Retry-After`.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The observations of an operator.
@@ -29,11 +30,12 @@ pub(crate) struct Observations {
 pub(crate) struct Operator {
     client: Client,
     token: String,
-    pub(crate) seen: Observations,
+    pub(crate) observations: Observations,
 }
 
 impl Operator {
-    /// Creates an operator with a token of its own, because a node's admin token ends with the node.
+    /// Creates an operator with a token of its own, because a node's admin token becomes invalid when the node is
+    /// removed.
     pub(crate) async fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let created = cluster
             .send(
@@ -49,11 +51,11 @@ impl Operator {
                 .timeout(Duration::from_secs(15))
                 .build()?,
             token: serde_json::from_value(created["token"].clone())?,
-            seen: Observations::default(),
+            observations: Observations::default(),
         })
     }
 
-    /// Works until a request fails twice, a write is lost or repeated, or an agent is shown as disconnected.
+    /// Sends requests until a request fails twice, a write is lost or repeated, or an agent is shown as disconnected.
     pub(crate) async fn work(&mut self, members: &Cell<[u8; 3]>) -> anyhow::Result<()> {
         loop {
             self.write(members.get()).await?;
@@ -63,14 +65,15 @@ impl Operator {
                 "agents are shown as disconnected: {summary}"
             );
             let stale = summary["agents"]["stale"].as_u64().unwrap_or_default();
-            self.seen.stale_agents_max = self.seen.stale_agents_max.max(stale);
+            self.observations.stale_agents_max = self.observations.stale_agents_max.max(stale);
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    /// Creates the next version of a configuration. Its number proves that every earlier write took effect once.
+    /// Creates the next version of a configuration. The returned version number proves that every earlier write took
+    /// effect exactly once.
     pub(crate) async fn write(&mut self, members: [u8; 3]) -> anyhow::Result<()> {
-        let number = self.seen.writes + 1;
+        let number = self.observations.writes + 1;
         let body = version(&format!("number: {number}\n"));
         let created = self
             .request(members, "/configurations/counter/versions", Some(body))
@@ -79,7 +82,7 @@ impl Operator {
             created["version"] == number,
             "write {number} has the result {created}"
         );
-        self.seen.writes = number;
+        self.observations.writes = number;
         Ok(())
     }
 
@@ -89,8 +92,8 @@ impl Operator {
         path: &str,
         body: Option<Value>,
     ) -> reqwest::Result<Value> {
-        self.seen.requests += 1;
-        let (member_index, key) = (self.seen.requests, self.seen.writes);
+        self.observations.requests += 1;
+        let (member_index, key) = (self.observations.requests, self.observations.writes);
         let attempt = async |member_index: usize| {
             let url = format!(
                 "http://{}:4321/api/v1{path}",
@@ -114,7 +117,7 @@ impl Operator {
         };
         let first: reqwest::Result<Value> = attempt(member_index).await;
         let Err(error) = &first else { return first };
-        self.seen.retries += 1;
+        self.observations.retries += 1;
         if error.is_status() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }

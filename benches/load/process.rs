@@ -1,4 +1,4 @@
-//! A server as a child process, and its resource usage.
+//! Runs a server as a child process and reads its resource usage.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -103,8 +103,8 @@ impl Server {
     /// empty directory.
     pub(crate) async fn kill_and_start(&mut self, lose_data: bool) -> anyhow::Result<()> {
         self.child.kill().await?;
-        let kept = self.data.take().filter(|_| !lose_data);
-        let data = kept.map_or_else(tempfile::tempdir, Ok)?;
+        let old_data = self.data.take().filter(|_| !lose_data);
+        let data = old_data.map_or_else(tempfile::tempdir, Ok)?;
         let listen = format!("opamp.listen={}", self.agents_address()?);
         *self = Self::with_data(data, None, &[&listen]).await?;
         Ok(())
@@ -125,7 +125,7 @@ impl Server {
             .data
             .take()
             .context("this server has no data directory")?;
-        // the next start waits for this file
+        // the next start waits for this file to appear, so the old file must not remain
         let node = data.path().join("node.json");
         if std::fs::exists(&node)? {
             std::fs::remove_file(node)?;
@@ -158,7 +158,7 @@ impl Server {
 
     /// Returns the peak of the resident memory since [`Self::reset_peak_memory`], in bytes.
     pub(crate) fn peak_memory(&self) -> anyhow::Result<u64> {
-        status(self.pid()?, "VmHWM:")
+        read_status_bytes(self.pid()?, "VmHWM:")
     }
 
     /// Resets the peak of the resident memory.
@@ -189,9 +189,12 @@ impl Server {
         let after_name = stat.rsplit(')').next().unwrap_or_default();
         let fields: Vec<&str> = after_name.split_whitespace().collect();
         let ticks = |index: usize| -> anyhow::Result<f64> {
-            Ok(fields.get(index).context("a short stat")?.parse()?)
+            Ok(fields
+                .get(index)
+                .context("too few fields in stat")?
+                .parse()?)
         };
-        // utime and stime are fields 14 and 15, which are 12 and 13 after the name
+        // utime and stime are fields 14 and 15, which are the 12th and 13th fields after the process name
         Ok((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
     }
 
@@ -234,10 +237,10 @@ impl Server {
 
 /// Returns the resident memory of a process in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
-    status(pid, "VmRSS:")
+    read_status_bytes(pid, "VmRSS:")
 }
 
-fn status(pid: u32, name: &'static str) -> anyhow::Result<u64> {
+fn read_status_bytes(pid: u32, name: &'static str) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find(|line| line.starts_with(name));
     let kib = line

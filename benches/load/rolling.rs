@@ -1,4 +1,4 @@
-//! Upgrades or replaces three nodes one by one, while agents are connected and an operator works.
+//! Upgrades or replaces three nodes one by one, while agents are connected and an operator sends requests.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -40,11 +40,11 @@ pub(crate) struct Replace {
 
 impl Upgrade {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let mut cluster = Cluster::of(&self.old, 3).await?;
+        let mut cluster = Cluster::create(&self.old, 3).await?;
         let fleet = start_agents(self.agents, 0..3).await?;
         let mut finalized = Value::Null;
-        let mut result = observe(&mut cluster, fleet, async |cluster, _| {
-            // The first node also goes back once, which must work until the upgrade is finalized.
+        let mut result = run_under_load(&mut cluster, fleet, async |cluster, _| {
+            // The first node is also downgraded once, which must be possible until the upgrade is finalized.
             for (slot, program) in [
                 (2, &self.new),
                 (2, &self.old),
@@ -62,9 +62,9 @@ impl Upgrade {
             Ok(())
         })
         .await?;
-        // Without a new level, the old build may still use the data.
+        // The old build must refuse the data only if finalizing made an irreversible change.
         if finalized["irreversible"][0].is_string() {
-            result["old_build_says"] = refusal(&self.old, cluster.stop(2).await?.path())
+            result["old_build_says"] = refusal_message(&self.old, cluster.stop(2).await?.path())
                 .await?
                 .into();
         }
@@ -74,7 +74,7 @@ impl Upgrade {
 }
 
 /// Returns the message with which an old build refuses a data directory.
-async fn refusal(old: &Path, data: &Path) -> anyhow::Result<String> {
+async fn refusal_message(old: &Path, data: &Path) -> anyhow::Result<String> {
     let serve = Command::new(old)
         .args(["serve", "--data-dir"])
         .arg(data)
@@ -93,9 +93,9 @@ async fn refusal(old: &Path, data: &Path) -> anyhow::Result<String> {
 
 impl Replace {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let mut cluster = Cluster::of(&self.program, 3).await?;
+        let mut cluster = Cluster::create(&self.program, 3).await?;
         let fleet = start_agents(self.agents, 0..4).await?;
-        observe(&mut cluster, fleet, async |cluster, members| {
+        run_under_load(&mut cluster, fleet, async |cluster, members| {
             for (old, new) in [(0, 3), (1, 0), (2, 1)] {
                 cluster.join(new, &self.program).await?;
                 cluster.stop(old).await?;
@@ -114,8 +114,8 @@ impl Replace {
     }
 }
 
-/// Runs `change` under load, and fails if agents or the operator were harmed.
-async fn observe(
+/// Runs `change` under load, and fails if it disrupts the agents or the operator.
+async fn run_under_load(
     cluster: &mut Cluster,
     fleet: SimulatedFleet,
     change: impl AsyncFnOnce(&mut Cluster, &Cell<[u8; 3]>) -> anyhow::Result<()>,
@@ -141,7 +141,7 @@ async fn observe(
     let result = json!({
         "agents": agents,
         "ms": took.as_millis(),
-        "operator": operator.seen,
+        "operator": operator.observations,
         "reconnects": after.connects - before.connects,
         "reconnects_per_second_peak": peak,
         "reconnects_refused": refused,
@@ -157,7 +157,7 @@ async fn observe(
     Ok(result)
 }
 
-/// Keeps the highest number of connects within a second in `peak`. Never returns.
+/// Stores the highest number of connects within a second in `peak`. Never returns.
 async fn track_connects(fleet: &SimulatedFleet, peak: &mut u64) {
     let mut samples = VecDeque::new();
     loop {

@@ -63,14 +63,14 @@ impl Storm {
         let mut results = serde_json::Map::new();
         for (kind, name, sockets) in FloodKind::ALL {
             if name.contains(&self.only) {
-                let cost = self.cost(kind, sockets).await;
+                let cost = self.measure(kind, sockets).await;
                 results.insert(name.to_owned(), cost.with_context(|| name)?);
             }
         }
         Ok(Value::Object(results))
     }
 
-    async fn cost(&self, kind: FloodKind, sockets: usize) -> anyhow::Result<Value> {
+    async fn measure(&self, kind: FloodKind, sockets: usize) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
         let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],

@@ -29,7 +29,7 @@ pub(crate) struct Throughput {
     opamp_go: Option<PathBuf>,
 }
 
-/// The processor of the servers. The caller must start this program on another one.
+/// The core to which the servers are pinned. The caller must start this program on a different core.
 const CORE: u32 = 0;
 
 impl Throughput {
@@ -98,7 +98,7 @@ impl Throughput {
     }
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }

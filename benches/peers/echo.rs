@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
-/// The same size as in the measured server, so that the memory use can be compared.
+/// The same buffer size as in Ampora, so that the memory use can be compared.
 const READ_BUFFER_BYTES: usize = 4096;
 
 #[tokio::main]

@@ -1,5 +1,7 @@
-//! The simulated agents: a large crowd that is spread over all nodes, and small crowds that know only one node and
-//! show how it behaves.
+//! Starts sets of simulated agents, called *crowds*.
+//!
+//! One large crowd is spread over all nodes. The agents of a small crowd, called *witnesses*, connect to one node only,
+//! so their counters reveal how that node behaves.
 
 use std::time::Duration;
 
@@ -7,11 +9,11 @@ use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
 
 use crate::lab;
 
-/// Number of agents in a crowd that knows only one node.
+/// Number of agents in a crowd of witnesses.
 pub(crate) const WITNESSES: usize = 20;
 
-/// The label of agents that know only one node.
-pub(crate) const WITNESS: &str = "role=witness";
+/// The label that selects all witnesses.
+pub(crate) const WITNESS_SELECTOR: &str = "role=witness";
 
 /// The seed of the large crowd. Agents with the same number and seed have the same identity, so each crowd needs a
 /// seed of its own.
@@ -54,7 +56,8 @@ pub(crate) async fn crowd(
     Ok(SimulatedFleet::start(plan).await?)
 }
 
-/// Starts agents that know only one node and send a message every second. Each `seed` results in different agents.
+/// Starts agents that connect to one node only and send a message every second. Each `seed` results in different
+/// agents.
 pub(crate) async fn witnesses(
     slot: u64,
     agents: usize,

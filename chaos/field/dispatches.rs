@@ -1,4 +1,4 @@
-//! Requests restarts at a steady rate and collects the results.
+//! Requests agent restarts through the dispatch API at a steady rate and collects the results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ const PARALLEL_QUERIES: usize = 8;
 
 /// Time limit for the final state of a restart. The agent must confirm it within 120 s, and the queried node may be
 /// slightly behind.
-const FINISH_WITHIN: Duration = Duration::from_secs(180);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Agents that are selected in turn.
+/// The agents to restart, which are selected round-robin.
 #[derive(Clone)]
 pub(crate) struct Targets {
     uids: Arc<Vec<String>>,
@@ -101,26 +101,30 @@ impl PacedRequests {
     ) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        let request = request(
+        let sender = send_requests(
             operator.clone(),
             targets.clone(),
             slots.to_vec(),
             Duration::from_secs(1) / per_second,
             stopped,
         );
-        tasks.spawn(request);
+        tasks.spawn(sender);
         Self { stop, tasks }
     }
 
     /// Stops sending requests and waits for the responses.
     pub(crate) async fn stop(mut self) -> anyhow::Result<Responses> {
         self.stop.send_replace(true);
-        let responses = self.tasks.join_next().await.context("a task")?;
+        let responses = self
+            .tasks
+            .join_next()
+            .await
+            .context("the request task is missing")?;
         Ok(responses?)
     }
 }
 
-async fn request(
+async fn send_requests(
     operator: Operator,
     targets: Targets,
     slots: Vec<u64>,
@@ -158,7 +162,7 @@ pub(crate) struct DispatchResults {
     /// Sorted times from queued to marked as sent, in milliseconds, by the node that owns the agent.
     sent_ms: BTreeMap<u64, Vec<i128>>,
     /// Sorted times from queued to finished, in milliseconds, of successful dispatches.
-    pub(crate) ended_ms: Vec<i128>,
+    pub(crate) finished_ms: Vec<i128>,
 }
 
 impl DispatchResults {
@@ -167,7 +171,7 @@ impl DispatchResults {
         match delivery["state"].as_str().unwrap_or_default() {
             "succeeded" => {
                 self.succeeded += 1;
-                self.ended_ms
+                self.finished_ms
                     .extend(ms_since_queued(delivery, "finished_at"));
             }
             "failed" | "expired" | "cancelled" => {
@@ -181,8 +185,8 @@ impl DispatchResults {
         sent_ms.extend(ms_since_queued(delivery, "sent_at"));
     }
 
-    /// Returns the sorted times from queued to marked as sent, in milliseconds, for agents that this node does not
-    /// own.
+    /// Returns the sorted times from queued to marked as sent, in milliseconds, for agents that the node in `slot` does
+    /// not own.
     pub(crate) fn sent_ms_excluding(&self, slot: u64) -> Vec<i128> {
         let others = self.sent_ms.iter().filter(|(owner, _)| **owner != slot);
         let mut sent: Vec<i128> = others.flat_map(|(_, sent)| sent).copied().collect();
@@ -207,8 +211,8 @@ impl DispatchResults {
 
 fn ms_since_queued(delivery: &Value, end: &str) -> Option<i128> {
     let at = |name: &str| OffsetDateTime::parse(delivery[name].as_str()?, &Rfc3339).ok();
-    let length = at(end)? - at("queued_at")?;
-    Some(length.whole_milliseconds())
+    let duration = at(end)? - at("queued_at")?;
+    Some(duration.whole_milliseconds())
 }
 
 /// Returns a percentile.
@@ -227,19 +231,19 @@ pub(crate) async fn results(operator: &Operator, slot: u64, ids: &[String]) -> D
         };
         let fetches: Vec<_> = ids.iter().map(fetch).collect();
         let mut results = DispatchResults::default();
-        let mut found = stream::iter(fetches).buffer_unordered(PARALLEL_QUERIES);
-        while let Some(dispatch) = found.next().await {
+        let mut dispatches = stream::iter(fetches).buffer_unordered(PARALLEL_QUERIES);
+        while let Some(dispatch) = dispatches.next().await {
             results.record(&dispatch);
         }
-        if results.open == 0 || began.elapsed() > FINISH_WITHIN {
-            results.ended_ms.sort_unstable();
+        if results.open == 0 || began.elapsed() > FINISH_TIMEOUT {
+            results.finished_ms.sort_unstable();
             return results;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// Numbers of all deliveries of the fleet, including those whose request had no response.
+/// Counts of all deliveries in the cluster by state, including deliveries whose API request received no response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) succeeded: u64,
@@ -272,8 +276,10 @@ impl Totals {
     pub(crate) async fn of_fleet(operator: &Operator, slot: u64) -> anyhow::Result<Self> {
         let began = Stopwatch::now();
         loop {
-            let totals = Self::read(operator, slot).await.context("dispatches")?;
-            if totals.open == 0 || began.elapsed() > FINISH_WITHIN {
+            let totals = Self::read(operator, slot)
+                .await
+                .context("cannot list the dispatches")?;
+            if totals.open == 0 || began.elapsed() > FINISH_TIMEOUT {
                 return Ok(totals);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;

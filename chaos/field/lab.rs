@@ -19,8 +19,10 @@ const BASE: &str = "base";
 /// A direction between two nodes: sender and receiver.
 pub(crate) type Direction = (u64, u64);
 
-/// Packets are dropped on the bridge, so senders get no error. Only IP packets are dropped. Without ARP, a node could
-/// not send either, and a cut in one direction would soon become one in both.
+/// The nftables rules. They drop packets on the bridge, so senders get no error.
+///
+/// Only IP packets are dropped. If ARP packets were dropped too, a node that cannot receive would soon be unable to
+/// send, and a one-way partition would become a two-way partition.
 const RULES: &str = "
 table bridge field {
     set nodes { type ifname; }
@@ -36,7 +38,7 @@ table bridge field {
 }";
 
 /// Percentage of packets that are lost in an unreliable direction.
-pub(crate) const LOST_PER_CENT: u32 = 30;
+pub(crate) const LOSS_PERCENT: u32 = 30;
 
 /// Returns the namespace of a node.
 pub(crate) fn namespace(slot: u64) -> String {
@@ -68,7 +70,7 @@ pub(crate) fn run(program: &str, args: &[&str]) -> anyhow::Result<String> {
 /// Runs a command line that is split at spaces.
 fn run_line(words: &str) -> anyhow::Result<()> {
     let words: Vec<&str> = words.split(' ').collect();
-    let (program, args) = words.split_first().context("a command")?;
+    let (program, args) = words.split_first().context("the command line is empty")?;
     run(program, args).map(drop)
 }
 
@@ -101,12 +103,12 @@ pub(crate) fn create(nodes: u64) -> anyhow::Result<()> {
 }
 
 fn run_nft_in_base(args: &[&str]) -> anyhow::Result<String> {
-    let mut all = vec!["netns", "exec", BASE, "nft"];
-    all.extend(args);
-    run("ip", &all)
+    let mut ip_args = vec!["netns", "exec", BASE, "nft"];
+    ip_args.extend(args);
+    run("ip", &ip_args)
 }
 
-fn add(set: &str, directions: &[Direction]) -> anyhow::Result<()> {
+fn add_to_set(set: &str, directions: &[Direction]) -> anyhow::Result<()> {
     let pair = |(from, to): &Direction| format!("\"{}\" . \"{}\"", port(*from), port(*to));
     let pairs: Vec<String> = directions.iter().map(pair).collect();
     let element = format!("add element bridge field {set} {{ {} }}", pairs.join(", "));
@@ -115,15 +117,15 @@ fn add(set: &str, directions: &[Direction]) -> anyhow::Result<()> {
 
 /// Drops all packets in these directions.
 pub(crate) fn cut(directions: &[Direction]) -> anyhow::Result<()> {
-    add("cut", directions)
+    add_to_set("cut", directions)
 }
 
 /// Drops some packets in these directions.
 pub(crate) fn drop_at_random(directions: &[Direction]) -> anyhow::Result<()> {
-    add("lossy", directions)
+    add_to_set("lossy", directions)
 }
 
-/// Limits the packets from one node to another to 64 kbit/s. Those to other addresses are not delayed.
+/// Limits the packets from one node to another to 64 kbit/s. Packets to other addresses are not delayed.
 pub(crate) fn throttle(from: u64, to: u64) -> anyhow::Result<()> {
     let (tc, to) = (format!("tc -n {}", namespace(from)), address(to));
     run_line(&format!("{tc} qdisc add dev eth0 root handle 1: htb"))?;
@@ -135,7 +137,7 @@ pub(crate) fn throttle(from: u64, to: u64) -> anyhow::Result<()> {
     ))
 }
 
-/// Removes the limit of a node.
+/// Removes the bandwidth limit that [`throttle`] set on a node.
 pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
     run_line(&format!(
         "tc -n {} qdisc del dev eth0 root",
@@ -154,8 +156,8 @@ pub(crate) fn heal() -> anyhow::Result<()> {
 /// Returns the number of bytes that were sent between nodes so far.
 pub(crate) fn bytes_between_nodes() -> anyhow::Result<u64> {
     let text = run_nft_in_base(&["-j", "list", "counter", "bridge", "field", "peers"])?;
-    let listed: Value = serde_json::from_str(&text)?;
-    let objects = listed["nftables"].as_array().into_iter().flatten();
+    let listing: Value = serde_json::from_str(&text)?;
+    let objects = listing["nftables"].as_array().into_iter().flatten();
     let mut bytes = objects.filter_map(|object| object["counter"]["bytes"].as_u64());
-    bytes.next().context("the counter of the bridge")
+    bytes.next().context("the bridge has no byte counter")
 }

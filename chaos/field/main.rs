@@ -1,13 +1,13 @@
 //! `field`: tests real nodes in network namespaces with thousands of agents and network partitions, and prints the
 //! results as a table.
 //!
-//! It starts itself two more times: in new namespaces, where it creates the network, and in the namespace of the
-//! agents, where it runs the tests. The namespaces disappear with the process, however it ends.
+//! The program re-executes itself twice: first in new namespaces, where it creates the network, and then in the
+//! namespace of the agents, where it runs the tests. The namespaces disappear with the process, however it ends.
 
-mod age;
 mod crowds;
 mod dispatches;
 mod lab;
+mod latency;
 mod node;
 mod operator;
 mod regions;
@@ -129,8 +129,9 @@ fn exec_stage(
     Err(error).with_context(|| format!("cannot start `{program}`"))
 }
 
-/// Returns the data directory of the nodes. It is next to the build output, because the test needs a real disk.
-fn home() -> anyhow::Result<(PathBuf, File)> {
+/// Creates the data directory of the nodes and returns it with a lock that excludes other runs. The directory is next
+/// to the build output, because the test needs a real disk.
+fn create_home() -> anyhow::Result<(PathBuf, File)> {
     let program = std::env::current_exe()?;
     let home = program.with_file_name("field-nodes");
     let lock = File::create(program.with_file_name("field.lock"))?;
@@ -144,7 +145,7 @@ fn home() -> anyhow::Result<(PathBuf, File)> {
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let (home, _lock) = home()?;
+    let (home, _lock) = create_home()?;
     // the first process of a PID namespace receives only signals for which it has a handler
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -153,7 +154,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         let result = match arguments.suite {
             Suite::Cluster => {
                 let mut testbed = Testbed::start_cluster(arguments, home.clone()).await?;
-                let result = steps::all(&mut testbed).await;
+                let result = steps::run_all(&mut testbed).await;
                 report = testbed.report;
                 result
             }
@@ -162,20 +163,20 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         };
         report.print()?;
         result?;
-        Ok(report.broken())
+        Ok(report.violations())
     };
-    let broken: anyhow::Result<usize> = tokio::select! {
-        broken = run_suite => broken,
+    let violations: anyhow::Result<usize> = tokio::select! {
+        violations = run_suite => violations,
         _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted")),
         _ = terminate.recv() => Err(anyhow::anyhow!("terminated")),
     };
-    if matches!(broken, Ok(0)) {
+    if matches!(violations, Ok(0)) {
         fs::remove_dir_all(&home)?;
         return Ok(());
     }
     report::note(&format!("the data of the nodes is in {}", home.display()));
-    match broken? {
+    match violations? {
         0 => Ok(()),
-        broken => bail!("{broken} required results were not reached"),
+        violations => bail!("{violations} required results were not reached"),
     }
 }

@@ -1,4 +1,4 @@
-//! A node as a process in a network namespace of its own.
+//! Runs an Ampora node as a process in its own network namespace.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -13,10 +13,10 @@ use crate::lab;
 use crate::wait::until;
 
 /// Time limit for the start of a node, which may have to replay its log on a busy machine.
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time limit for a shutdown: the default of `node.drain_seconds` and a margin.
-const STOP_WITHIN: Duration = Duration::from_secs(45);
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A running node. Dropping it kills the process.
 pub(crate) struct Node {
@@ -25,16 +25,20 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node with its data below `field`, and waits until it is ready.
-    pub(crate) async fn start(field: &Path, slot: u64, join: Option<&str>) -> anyhow::Result<Self> {
-        let home = field.join(slot.to_string());
+    /// Starts a node with its data below `parent_dir`, and waits until it is ready.
+    pub(crate) async fn start(
+        parent_dir: &Path,
+        slot: u64,
+        join: Option<&str>,
+    ) -> anyhow::Result<Self> {
+        let home = parent_dir.join(slot.to_string());
         fs::create_dir_all(&home)?;
         let log = File::options()
             .create(true)
             .append(true)
             .open(home.join("serve.log"))?;
         let address = lab::address(slot);
-        let mut sets = vec![
+        let mut settings = vec![
             format!("opamp.listen={address}:4320"),
             "opamp.auth=open".to_owned(),
             format!("admin.listen={address}:4321"),
@@ -42,14 +46,14 @@ impl Node {
             format!("peer.listen={address}:4322"),
             format!("node.name=node-{slot}"),
         ];
-        sets.extend(join.map(|token| format!("cluster.join={token}")));
+        settings.extend(join.map(|token| format!("cluster.join={token}")));
         let program = std::env::current_exe()?.with_file_name("ampora");
         let mut command = Command::new("ip");
         command
             .args(["netns", "exec", &lab::namespace(slot)])
             .arg(program)
             .args(["serve", "--data-dir", "data"])
-            .args(sets.iter().flat_map(|set| ["--set", set]))
+            .args(settings.iter().flat_map(|setting| ["--set", setting]))
             .current_dir(&home)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -60,13 +64,13 @@ impl Node {
             child: command.spawn().context("cannot start `ip`")?,
             home,
         };
-        let served = until("node.json", START_WITHIN, async || {
+        let serving = until("node.json", START_TIMEOUT, async || {
             if let Ok(Some(status)) = node.child.try_wait() {
                 return Some(Err(status));
             }
             node.is_serving().then_some(Ok(()))
         });
-        if let Err(status) = served.await? {
+        if let Err(status) = serving.await? {
             bail!("node {slot} ended with {status}:\n{}", node.log());
         }
         Ok(node)
@@ -75,8 +79,8 @@ impl Node {
     /// Returns whether this process has published its addresses.
     fn is_serving(&self) -> bool {
         let bytes = fs::read(self.home.join("data/node.json")).unwrap_or_default();
-        let running: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        running["pid"] == self.child.id()
+        let node_info: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        node_info["pid"] == self.child.id()
     }
 
     /// Returns the first admin token, which the first node creates.
@@ -96,7 +100,7 @@ impl Node {
         let line = text
             .lines()
             .find_map(|line| line.strip_prefix("write_bytes: "));
-        Ok(line.context("write_bytes")?.parse()?)
+        Ok(line.context("`write_bytes` is missing")?.parse()?)
     }
 
     /// Kills the process without a shutdown.
@@ -112,8 +116,8 @@ impl Node {
     }
 
     /// Waits until the process has ended.
-    pub(crate) async fn ended(&mut self) -> anyhow::Result<ExitStatus> {
-        until("the end of a node", STOP_WITHIN, async || {
+    pub(crate) async fn wait_for_exit(&mut self) -> anyhow::Result<ExitStatus> {
+        until("the end of a node", STOP_TIMEOUT, async || {
             self.child.try_wait().ok().flatten()
         })
         .await

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use crate::lab;
 
 /// Time limit for a read.
-const READ_WITHIN: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a change. A proposal waits up to ten seconds for its outcome.
-pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(15);
+pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A response. The status is 0 if there was none.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Member>,
 }
 
-/// A node in this response.
+/// A node in the response of `GET /cluster`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Member {
     pub(crate) id: u64,
@@ -59,13 +59,13 @@ pub(crate) struct Member {
 }
 
 impl Cluster {
-    /// Returns the number of owned agents, except those of one node.
-    pub(crate) fn owned_excluding(&self, gone: u64) -> usize {
-        let others = self.nodes.iter().filter(|node| node.id != gone);
+    /// Returns the number of agents whose session is held by any node except `excluded_id`.
+    pub(crate) fn owned_excluding(&self, excluded_id: u64) -> usize {
+        let others = self.nodes.iter().filter(|node| node.id != excluded_id);
         others.map(|node| node.sessions).sum()
     }
 
-    /// Returns the number of owned agents.
+    /// Returns the number of agents whose session is held by a node.
     pub(crate) fn owned(&self) -> usize {
         self.owned_excluding(0)
     }
@@ -93,12 +93,12 @@ impl Operator {
         path: &str,
         request_body: Option<&Value>,
     ) -> ApiResponse {
-        let within = match method {
-            Method::GET => READ_WITHIN,
-            _ => CHANGE_WITHIN,
+        let timeout = match method {
+            Method::GET => READ_TIMEOUT,
+            _ => CHANGE_TIMEOUT,
         };
         let url = format!("http://{}:4321/api/v1{path}", lab::address(slot));
-        let request = self.client.request(method, url).timeout(within);
+        let request = self.client.request(method, url).timeout(timeout);
         let mut request = request.bearer_auth(&self.token);
         if let Some(request_body) = request_body {
             request = request.json(request_body);
@@ -133,7 +133,7 @@ impl Operator {
     /// Returns the metrics of a node, or an empty text if it does not respond.
     pub(crate) async fn metrics(&self, slot: u64) -> String {
         let url = format!("http://{}:4321/metrics", lab::address(slot));
-        match self.client.get(url).timeout(READ_WITHIN).send().await {
+        match self.client.get(url).timeout(READ_TIMEOUT).send().await {
             Ok(response) => response.text().await.unwrap_or_default(),
             Err(_) => String::new(),
         }

@@ -1,8 +1,8 @@
-//! The results of the tests. Each one is printed immediately, and all of them as a table at the end.
+//! Collects the results of the tests. Each result is printed immediately, and all of them as a table at the end.
 
 use std::io::{self, Write};
 
-/// A result with its target and whether that was reached.
+/// A result with its target and whether the target was reached.
 struct Row {
     test: String,
     result: String,
@@ -14,7 +14,7 @@ struct Row {
 #[derive(Default)]
 pub(crate) struct Report {
     rows: Vec<Row>,
-    broken: usize,
+    violations: usize,
 }
 
 impl Report {
@@ -28,7 +28,7 @@ impl Report {
     }
 
     /// Adds a measurement.
-    pub(crate) fn figure(&mut self, test: &str, result: &str) {
+    pub(crate) fn record(&mut self, test: &str, result: &str) {
         self.add(Row {
             test: test.to_owned(),
             result: result.to_owned(),
@@ -37,7 +37,8 @@ impl Report {
         });
     }
 
-    /// Adds a measurement with a target. A busy machine may miss it.
+    /// Adds a measurement with a target. Missing the target does not fail the run, because a busy machine may be too
+    /// slow.
     pub(crate) fn add_with_target(
         &mut self,
         test: &str,
@@ -55,7 +56,7 @@ impl Report {
 
     /// Adds a requirement that must hold on any machine.
     pub(crate) fn require(&mut self, test: &str, result: &str, target: &str, holds: bool) {
-        self.broken += usize::from(!holds);
+        self.violations += usize::from(!holds);
         self.add(Row {
             test: test.to_owned(),
             result: result.to_owned(),
@@ -65,8 +66,8 @@ impl Report {
     }
 
     /// Returns the number of violated requirements.
-    pub(crate) fn broken(&self) -> usize {
-        self.broken
+    pub(crate) fn violations(&self) -> usize {
+        self.violations
     }
 
     /// Prints the table.
@@ -88,6 +89,6 @@ impl Report {
 
 /// Prints a message about the progress.
 pub(crate) fn note(text: &str) {
-    // a closed standard error must not prevent the table
+    // a closed standard error must not prevent the table from being printed
     drop(writeln!(io::stderr(), "field: {text}"));
 }

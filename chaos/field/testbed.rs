@@ -30,15 +30,15 @@ pub(crate) struct Testbed {
     pub(crate) report: Report,
     home: PathBuf,
     nodes: BTreeMap<u64, Node>,
-    join: Option<String>,
+    join_token: Option<String>,
     pub(crate) crowd: Option<SimulatedFleet>,
-    /// Small crowds, each with the only node that it knows.
+    /// Small crowds, each with the slot of the only node to which it connects.
     pub(crate) witnesses: Vec<(u64, SimulatedFleet)>,
     pub(crate) targets: Targets,
     /// Restarts that agents carried out before they were stopped.
     restarts: u64,
     watch: Option<Watch>,
-    seen: PeakCounts,
+    peaks: PeakCounts,
 }
 
 impl Testbed {
@@ -52,19 +52,19 @@ impl Testbed {
             report: Report::default(),
             home,
             nodes: BTreeMap::from([(1, first)]),
-            join: None,
+            join_token: None,
             crowd: None,
             witnesses: Vec::new(),
             targets: Targets::new(Vec::new()),
             restarts: 0,
             watch: None,
-            seen: PeakCounts::default(),
+            peaks: PeakCounts::default(),
         };
         let body = json!({"uses": 3, "ttl_seconds": 7200});
         let path = "/cluster/join-tokens";
         let created = testbed.operator.request(1, Method::POST, path, Some(&body));
         let token = created.await.body["token"].as_str().map(str::to_owned);
-        testbed.join = Some(token.context("a join token")?);
+        testbed.join_token = Some(token.context("no join token")?);
         testbed.start(2).await?;
         testbed.start(3).await?;
         testbed
@@ -78,8 +78,8 @@ impl Testbed {
 
     /// Starts a node, or starts it again with the same flags.
     pub(crate) async fn start(&mut self, slot: u64) -> anyhow::Result<()> {
-        let join = self.join.as_deref().filter(|_| slot != 1);
-        let node = Node::start(&self.home, slot, join).await?;
+        let join_token = self.join_token.as_deref().filter(|_| slot != 1);
+        let node = Node::start(&self.home, slot, join_token).await?;
         self.nodes.insert(slot, node);
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Testbed {
 
     /// Kills a node without a shutdown.
     pub(crate) fn kill(&mut self, slot: u64) -> anyhow::Result<()> {
-        self.nodes.remove(&slot).context("a running node")?.kill()
+        self.nodes.remove(&slot).context("no such node")?.kill()
     }
 
     /// Returns the running nodes.
@@ -107,14 +107,14 @@ impl Testbed {
     }
 
     pub(crate) fn node(&self, slot: u64) -> anyhow::Result<&Node> {
-        self.nodes.get(&slot).context("a running node")
+        self.nodes.get(&slot).context("no such node")
     }
 
     /// Returns the number of agents.
     pub(crate) fn agents(&self) -> usize {
         let crowds = self.crowd.iter();
-        let all = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
-        all.map(|crowd| crowd.summary().agents).sum()
+        let crowds = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
+        crowds.map(|crowd| crowd.summary().agents).sum()
     }
 
     /// Returns the sum of a counter over all crowds.
@@ -123,8 +123,8 @@ impl Testbed {
         counter: impl Fn(&ampora::simulate::SimulationSummary) -> u64,
     ) -> u64 {
         let crowds = self.crowd.iter();
-        let all = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
-        all.map(|crowd| counter(&crowd.summary())).sum()
+        let crowds = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
+        crowds.map(|crowd| counter(&crowd.summary())).sum()
     }
 
     /// Returns the number of restarts that agents have carried out since the start.
@@ -136,14 +136,14 @@ impl Testbed {
     pub(crate) async fn wait_for_cluster(
         &self,
         slot: u64,
-        what: &str,
+        description: &str,
         condition: impl Fn(&Cluster) -> bool,
     ) -> anyhow::Result<Cluster> {
-        until(what, WAIT_LIMIT, async || {
+        until(description, WAIT_LIMIT, async || {
             self.operator
                 .cluster(slot)
                 .await
-                .filter(|seen| condition(seen))
+                .filter(|cluster| condition(cluster))
         })
         .await
     }
@@ -160,15 +160,15 @@ impl Testbed {
             }
             let leader = last.first()?.leader_id;
             let running = self.nodes.len();
-            let all = last.iter().all(|seen| {
-                seen.quorum
-                    && seen.leader_id == leader
-                    && seen.nodes.len() == running
-                    && seen.nodes.iter().all(|node| node.live)
-                    && seen.owned() == agents
-                    && seen.agents == agents
+            let all_agree = last.iter().all(|cluster| {
+                cluster.quorum
+                    && cluster.leader_id == leader
+                    && cluster.nodes.len() == running
+                    && cluster.nodes.iter().all(|node| node.live)
+                    && cluster.owned() == agents
+                    && cluster.agents == agents
             });
-            all.then_some(())
+            all_agree.then_some(())
         });
         let agreed = agreed.await;
         agreed.with_context(|| format!("{agents} agents; last state: {last:#?}"))?;
@@ -180,9 +180,9 @@ impl Testbed {
         let slots = self.slots();
         until("a leader", WAIT_LIMIT, async || {
             for slot in &slots {
-                let seen = self.operator.cluster(*slot).await?;
-                if seen.quorum && seen.leader_id.is_some() {
-                    return seen.leader_id;
+                let cluster = self.operator.cluster(*slot).await?;
+                if cluster.quorum && cluster.leader_id.is_some() {
+                    return cluster.leader_id;
                 }
             }
             None
@@ -196,9 +196,11 @@ impl Testbed {
         let began = Stopwatch::now();
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
-        let all = self.agents();
-        self.wait_for_cluster(1, "every agent is owned", |seen| seen.owned() == all)
-            .await?;
+        let total = self.agents();
+        self.wait_for_cluster(1, "every agent is owned", |cluster| {
+            cluster.owned() == total
+        })
+        .await?;
         let took = began.elapsed();
         self.wait_until_recovered(WAIT_LIMIT).await?;
         if self.watch.is_none() {
@@ -209,12 +211,12 @@ impl Testbed {
     }
 
     /// Restarts the large crowd, so that every node gets a third of it.
-    pub(crate) async fn spread(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn rebalance_crowd(&mut self) -> anyhow::Result<()> {
         self.end_watch();
         if let Some(crowd) = self.crowd.take() {
             self.restarts += crowd.stop().await.restarts;
         }
-        self.wait_for_cluster(1, "no agent is owned", |seen| seen.owned() == 0)
+        self.wait_for_cluster(1, "no agent is owned", |cluster| cluster.owned() == 0)
             .await?;
         self.connect_crowd().await.map(drop)
     }
@@ -226,7 +228,7 @@ impl Testbed {
         loop {
             let path = format!("/agents?limit={PAGE}&selector={selector}{continuation}");
             let page = self.operator.get(1, &path).await.body;
-            let items = page["items"].as_array().context("a page of agents")?;
+            let items = page["items"].as_array().context("no agent list")?;
             let found = items
                 .iter()
                 .filter_map(|item| item["instance_uid"].as_str());
@@ -241,10 +243,10 @@ impl Testbed {
     /// Stops the monitor and records its result.
     fn end_watch(&mut self) {
         if let Some(watch) = self.watch.take() {
-            let most = watch.most();
-            self.seen.samples += most.samples;
-            self.seen.stale = self.seen.stale.max(most.stale);
-            self.seen.disconnected = self.seen.disconnected.max(most.disconnected);
+            let peaks = watch.peaks();
+            self.peaks.samples += peaks.samples;
+            self.peaks.stale = self.peaks.stale.max(peaks.stale);
+            self.peaks.disconnected = self.peaks.disconnected.max(peaks.disconnected);
         }
     }
 
@@ -252,11 +254,11 @@ impl Testbed {
     pub(crate) fn take_peak_counts(&mut self) -> PeakCounts {
         self.end_watch();
         self.watch = Some(Watch::begin(&self.operator, &self.slots()));
-        std::mem::take(&mut self.seen)
+        std::mem::take(&mut self.peaks)
     }
 
     /// Stops everything. Returns the exit codes of the nodes.
-    pub(crate) async fn end(&mut self) -> anyhow::Result<Vec<i32>> {
+    pub(crate) async fn shut_down(&mut self) -> anyhow::Result<Vec<i32>> {
         self.end_watch();
         let crowds = self.crowd.take().into_iter();
         for crowd in crowds.chain(self.witnesses.drain(..).map(|(_, crowd)| crowd)) {
@@ -267,7 +269,7 @@ impl Testbed {
         }
         let mut codes = Vec::new();
         for node in self.nodes.values_mut() {
-            codes.push(node.ended().await?.code().unwrap_or(-1));
+            codes.push(node.wait_for_exit().await?.code().unwrap_or(-1));
         }
         Ok(codes)
     }

@@ -25,23 +25,23 @@ impl Stopwatch {
 }
 
 /// Formats a duration as seconds with two decimal places.
-pub(crate) fn seconds(length: Duration) -> String {
-    format!("{:.2} s", length.as_secs_f64())
+pub(crate) fn seconds(duration: Duration) -> String {
+    format!("{:.2} s", duration.as_secs_f64())
 }
 
 /// Calls `check` until it returns a value.
 pub(crate) async fn until<T>(
-    what: &str,
-    within: Duration,
+    description: &str,
+    timeout: Duration,
     mut check: impl AsyncFnMut() -> Option<T>,
 ) -> anyhow::Result<T> {
     let began = Stopwatch::now();
     loop {
-        if let Some(found) = check().await {
-            return Ok(found);
+        if let Some(value) = check().await {
+            return Ok(value);
         }
-        if began.elapsed() > within {
-            bail!("{what}: not reached within {} s", within.as_secs());
+        if began.elapsed() > timeout {
+            bail!("{description}: not reached within {} s", timeout.as_secs());
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

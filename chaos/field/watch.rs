@@ -1,6 +1,6 @@
 //! Monitors the agent states that each node reports.
 //!
-//! A connected agent must never be shown as disconnected.
+//! A connected agent must never be reported as disconnected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use crate::operator::{Operator, metric};
 use crate::report::note;
 
-/// Interval between queries. For each one, a node counts all its agents.
+/// Interval between queries. Each query makes a node count all its agents.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// The highest numbers of agents that a node has shown in each state.
+/// The highest numbers of agents that a node has reported in each state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PeakCounts {
     pub(crate) samples: usize,
@@ -25,7 +25,7 @@ pub(crate) struct PeakCounts {
 
 /// Monitors nodes until it is dropped.
 pub(crate) struct Watch {
-    seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>,
+    counts: Arc<Mutex<BTreeMap<u64, PeakCounts>>>,
     // dropping the set ends its tasks
     _tasks: JoinSet<()>,
 }
@@ -33,30 +33,34 @@ pub(crate) struct Watch {
 impl Watch {
     /// Starts to monitor these nodes.
     pub(crate) fn begin(operator: &Operator, slots: &[u64]) -> Self {
-        let seen = Arc::new(Mutex::new(BTreeMap::new()));
+        let counts = Arc::new(Mutex::new(BTreeMap::new()));
         let mut tasks = JoinSet::new();
         for slot in slots {
-            tasks.spawn(monitor_node(operator.clone(), *slot, seen.clone()));
+            tasks.spawn(monitor_node(operator.clone(), *slot, counts.clone()));
         }
         Self {
-            seen,
+            counts,
             _tasks: tasks,
         }
     }
 
     /// Returns the highest numbers of all nodes so far.
-    pub(crate) fn most(&self) -> PeakCounts {
-        let seen = self.seen.lock();
-        let most = |all: PeakCounts, one: &PeakCounts| PeakCounts {
-            samples: all.samples + one.samples,
-            stale: all.stale.max(one.stale),
-            disconnected: all.disconnected.max(one.disconnected),
+    pub(crate) fn peaks(&self) -> PeakCounts {
+        let counts = self.counts.lock();
+        let merge = |total: PeakCounts, node: &PeakCounts| PeakCounts {
+            samples: total.samples + node.samples,
+            stale: total.stale.max(node.stale),
+            disconnected: total.disconnected.max(node.disconnected),
         };
-        seen.values().fold(PeakCounts::default(), most)
+        counts.values().fold(PeakCounts::default(), merge)
     }
 }
 
-async fn monitor_node(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>) {
+async fn monitor_node(
+    operator: Operator,
+    slot: u64,
+    counts: Arc<Mutex<BTreeMap<u64, PeakCounts>>>,
+) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -67,16 +71,16 @@ async fn monitor_node(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u6
             metric(&text, &name).and_then(|count| format!("{count:.0}").parse::<u64>().ok())
         };
         if let (Some(stale), Some(disconnected)) = (count("stale"), count("disconnected")) {
-            let mut seen = seen.lock();
-            let of_node = seen.entry(slot).or_default();
-            if disconnected > 0 && of_node.disconnected == 0 {
+            let mut counts = counts.lock();
+            let node_peaks = counts.entry(slot).or_default();
+            if disconnected > 0 && node_peaks.disconnected == 0 {
                 note(&format!(
                     "node {slot} shows {disconnected} agents as disconnected"
                 ));
             }
-            of_node.samples += 1;
-            of_node.stale = of_node.stale.max(stale);
-            of_node.disconnected = of_node.disconnected.max(disconnected);
+            node_peaks.samples += 1;
+            node_peaks.stale = node_peaks.stale.max(stale);
+            node_peaks.disconnected = node_peaks.disconnected.max(disconnected);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The addresses of simulated nodes and their address books.
 //!
-//! A node has its first address until it is moved. After that, requests reach it only from nodes that have learned
-//! the new one.
+//! Each node has an initial address and can be moved once to a new address. After the move, only nodes that have
+//! learned the new address can send requests to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,7 +40,7 @@ impl Addresses {
         from == to || !state.moved.contains(&to) || state.learned.contains(&(from, to))
     }
 
-    /// Tells `node` an address of `member`. An old address does not replace the new one.
+    /// Records that `node` has learned an address of `member`. An old address does not replace the new one.
     pub fn learn(&self, node: NodeId, member: NodeId, reported: &str) {
         if *reported == *address(member, true) {
             self.0.lock().learned.insert((node, member));
@@ -69,7 +69,7 @@ pub struct AddressBook {
 }
 
 impl Directory for AddressBook {
-    fn known(&self) -> BTreeMap<NodeId, Arc<str>> {
+    fn known_addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
         let learned = &self.addresses.0.lock().learned;
         let entry = |&member| {
             (

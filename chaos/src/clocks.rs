@@ -1,7 +1,7 @@
 //! The clocks of a simulated machine.
 //!
-//! True time is only known to the simulation. A machine has a boot time, which runs at its own rate and continues in
-//! suspend, and a wall clock, which may be wrong.
+//! *True time* is the simulation's reference time, which simulated programs cannot read. A machine has a boot-time
+//! clock, which runs at its own rate and continues during suspend, and a wall clock, which may be wrong.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,7 +23,7 @@ pub fn at_rate(true_us: u64, rate: u64) -> u64 {
 pub struct Clocks {
     boot_us: AtomicU64,
     wall_ms: AtomicU64,
-    /// A clock that stops in suspend. A mutant reads it instead of the boot time.
+    /// A clock that stops in suspend. A mutant (a deliberately injected bug) reads it instead of the boot time.
     monotonic_us: AtomicU64,
 }
 
@@ -38,7 +38,7 @@ impl Clocks {
     }
 
     /// Advances the clocks by `us` of the machine's own time. In suspend, `awake` is false.
-    pub fn pass(&self, us: u64, awake: bool) {
+    pub fn advance(&self, us: u64, awake: bool) {
         self.boot_us.fetch_add(us, Ordering::Relaxed);
         if awake {
             self.monotonic_us.fetch_add(us, Ordering::Relaxed);

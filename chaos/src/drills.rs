@@ -1,7 +1,9 @@
-//! Operational accidents: a restored disk, a copied disk, new addresses, and a leader whose clock is weeks ahead.
+//! Simulates operational accidents, called *drills*: a restored disk, a copied disk, new addresses, and a leader whose
+//! clock is weeks ahead.
 //!
-//! A cluster tolerates one of these at a time, but not all combinations with other faults: an old disk while another
-//! node is down can lose entries. Each run therefore has one drill, after it has recovered from the random faults.
+//! A cluster tolerates one of these at a time, but not all combinations with other faults: restoring an old disk while
+//! another node is down can lose entries. Each run therefore has one drill, after it has recovered from the random
+//! faults.
 
 use ampora_raft::consensus::MemberStep;
 use ampora_storage::kv::CrashKv;
@@ -18,7 +20,7 @@ const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
 
 impl World {
     /// Performs the drill that the seed selects. `backups` has an old copy of each node's disk.
-    pub(crate) fn drill(&mut self, seed: u64, backups: &[CrashKv]) -> anyhow::Result<()> {
+    pub(crate) fn run_drill(&mut self, seed: u64, backups: &[CrashKv]) -> anyhow::Result<()> {
         let index = usize::try_from(self.rng.below(u64::try_from(backups.len())?))?;
         match seed % 4 {
             0 => self.restore_disk(index, &backups[index])?,
@@ -34,8 +36,8 @@ impl World {
             .note("drill", format_args!("n{} gets an old disk", index + 1));
         self.crash(index, 0);
         self.machines[index].disk.restore(backup);
-        let off_us = self.rng.between(SECOND_US / 10, 7 * SECOND_US);
-        self.run_for(off_us);
+        let downtime_us = self.rng.between(SECOND_US / 10, 7 * SECOND_US);
+        self.run_for(downtime_us);
         self.start(index)
     }
 
@@ -51,10 +53,12 @@ impl World {
     /// Restarts the cluster with new addresses for all nodes, or for all but the last one.
     fn change_addresses(&mut self) -> anyhow::Result<()> {
         let members = self.members();
-        let moving = members.len() - usize::from(self.rng.chance(300));
-        self.trace
-            .note("drill", format_args!("{moving} nodes get new addresses"));
-        for node in &members[..moving] {
+        let moved_count = members.len() - usize::from(self.rng.chance(300));
+        self.trace.note(
+            "drill",
+            format_args!("{moved_count} nodes get new addresses"),
+        );
+        for node in &members[..moved_count] {
             self.network.addresses.relocate(*node);
         }
         for index in 0..members.len() {
@@ -79,9 +83,9 @@ impl World {
         let handle = self.handles[index].clone();
         self.client_machine.spawn(async move {
             let step = || MemberStep::Lead(Some(handle.node));
-            retry_until_success(&handle, |answer| OperatorRequest::Step {
+            retry_until_success(&handle, |reply_tx| OperatorRequest::Step {
                 step: step(),
-                answer,
+                reply_tx,
             })
             .await;
         });

@@ -1,5 +1,5 @@
-//! Evaluates a run: checks sizes every half second, determines whether everything has recovered, and checks the
-//! result at the end.
+//! Evaluates a run: checks the sizes of the nodes' collections every half second, determines whether everything has
+//! recovered, and checks the result at the end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl World {
         if let Some(rows) = rows {
             let durable = rows.durable_index();
             self.oracle
-                .purged(handle.node, status.purged_index, durable);
+                .check_purge(handle.node, status.purged_index, durable);
         }
         let Some(server) = server else {
             return;
@@ -56,14 +56,14 @@ impl World {
             agents: server.registry.uids().len(),
             timers: server.timers.lock().len(),
             deferred: server.deferred_full_states.lock().len(),
-            marks: server.pending_marks.waiting(),
-            changes: server.batches.waiting(),
+            marks: server.pending_marks.backlog_len(),
+            changes: server.batches.backlog_len(),
             inbox: inbox.map_or(0, |inbox| inbox.max_capacity() - inbox.capacity()),
             tasks: machine.tasks(),
             unflushed: machine.disk.unflushed(),
             entries: usize::try_from(entries).unwrap_or(usize::MAX),
         };
-        self.oracle.sizes(&sizes);
+        self.oracle.check_sizes(&sizes);
     }
 
     fn views(&self) -> Vec<(NodeId, Arc<View>)> {
@@ -97,7 +97,7 @@ impl World {
             views: &self.views(),
             leaders: &leaders,
             agents: &self.clients.agents.lock(),
-            bad: &self.oracle.bad(),
+            bad: &self.oracle.bad_hashes(),
         })
     }
 
@@ -112,7 +112,7 @@ impl World {
             self.trace
                 .violation("liveness", format_args!("{first_problem}"));
         }
-        self.oracle.at_end(&self.views());
+        self.oracle.check_at_end(&self.views());
         let (lines, hash) = self.trace.summary();
         let index = self
             .views()

@@ -1,4 +1,5 @@
-//! Access to a node of the simulation from outside: the channels and state of its current process, if it is running.
+//! Gives clients and invariant checks access to a simulated node: to the channels and state of its current process, if
+//! one is running.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::network::Packet;
 pub const INBOX_MAX: usize = 4_096;
 
 /// Capacity of a node's queues of operator requests and of new agent connections.
-pub const CALLS_MAX: usize = 64;
+pub const QUEUE_CAPACITY: usize = 64;
 
 /// A request of an operator to a node.
 #[derive(Debug)]
@@ -32,19 +33,19 @@ pub enum OperatorRequest {
         /// The proposal.
         proposal: Box<Proposal>,
         /// Receives the response. It is dropped if the node crashes.
-        answer: oneshot::Sender<Result<Committed, ProposeError>>,
+        reply_tx: oneshot::Sender<Result<Committed, ProposeError>>,
     },
     /// A consistent read.
     Read {
         /// Receives the response. It is dropped if the node crashes.
-        answer: oneshot::Sender<Result<Arc<View>, ProposeError>>,
+        reply_tx: oneshot::Sender<Result<Arc<View>, ProposeError>>,
     },
     /// A membership change.
     Step {
         /// The change.
         step: MemberStep,
         /// Receives the response. It is dropped if the node crashes.
-        answer: oneshot::Sender<Result<(), ProposeError>>,
+        reply_tx: oneshot::Sender<Result<(), ProposeError>>,
     },
 }
 
@@ -62,19 +63,19 @@ pub struct NewConnection {
 /// The channels and state of a running process.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessState {
-    /// Receives messages of other nodes.
+    /// Receives messages from other nodes.
     pub inbox: Option<mpsc::Sender<Packet>>,
-    /// Receives requests of operators.
+    /// Receives requests from operators.
     pub requests: Option<mpsc::Sender<OperatorRequest>>,
-    /// Receives new connections of agents.
+    /// Receives new connections from agents.
     pub connections: Option<mpsc::Sender<NewConnection>>,
-    /// Consensus.
+    /// The node's handle to the replicated log.
     pub consensus: Option<Consensus>,
     /// The stored rows.
     pub rows: Option<Arc<Rows>>,
-    /// The state of its agents.
+    /// The server that holds the sessions of the connected agents.
     pub server: Option<Arc<AgentServer>>,
-    /// The named lease that it held last.
+    /// The simulated duty's lease, as last acquired by this process.
     pub lease: Option<LeaseGuard>,
 }
 
@@ -85,18 +86,18 @@ pub struct NodeHandle {
     pub node: NodeId,
     clocks: Arc<Clocks>,
     disk: CrashKv,
-    within_bound: bool,
+    drift_in_bound: bool,
     process: Arc<Mutex<ProcessState>>,
 }
 
 impl NodeHandle {
     /// Creates a handle for a node that is not running.
-    pub fn new(node: NodeId, clocks: Arc<Clocks>, disk: CrashKv, within_bound: bool) -> Self {
+    pub fn new(node: NodeId, clocks: Arc<Clocks>, disk: CrashKv, drift_in_bound: bool) -> Self {
         Self {
             node,
             clocks,
             disk,
-            within_bound,
+            drift_in_bound,
             process: Arc::default(),
         }
     }
@@ -123,9 +124,9 @@ impl NodeHandle {
         &self.disk
     }
 
-    /// Returns whether its clocks stay within the drift bound of leases.
-    pub fn is_within_bound(&self) -> bool {
-        self.within_bound
+    /// Returns whether its clocks stay within the maximum drift that leases are designed to tolerate.
+    pub fn is_drift_in_bound(&self) -> bool {
+        self.drift_in_bound
     }
 
     /// Returns the node's consensus handle, if the node is running.

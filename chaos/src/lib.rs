@@ -5,12 +5,13 @@
 //!
 //! [`world`] is one run. [`nemesis`] injects faults into [`machine`], [`clocks`] and [`network`]. [`cluster`] starts
 //! the production code, [`clients`] simulates its clients, and [`invariants`] checks the result. [`sweep`] runs many
-//! seeds, and [`same`] checks that a seed is reproducible.
+//! seeds, and [`determinism`] checks that a seed is reproducible.
 
 pub mod addresses;
 pub mod clients;
 pub mod clocks;
 pub mod cluster;
+pub mod determinism;
 mod drills;
 mod evaluate;
 pub mod handle;
@@ -20,7 +21,6 @@ pub mod mutants;
 pub mod nemesis;
 pub mod network;
 pub mod rng;
-pub mod same;
 pub mod sweep;
 pub mod trace;
 pub mod world;

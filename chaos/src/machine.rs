@@ -1,8 +1,8 @@
 //! A simulated machine: a runtime with a simulated clock, the clocks that programs read, and a disk that loses
 //! unflushed data in a crash.
 //!
-//! A crash drops the runtime with all tasks. A paused machine does not run, but its clocks advance. In suspend, only
-//! the boot time advances.
+//! A crash drops the runtime with all tasks. A paused machine does not run, but its clocks advance. During suspend, the
+//! monotonic clock stops but the boot time advances.
 
 use std::io;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub struct Machine {
     /// Its disk.
     pub disk: CrashKv,
     /// Whether flushes of the disk take long.
-    pub stalls: Arc<AtomicBool>,
+    pub is_stalling: Arc<AtomicBool>,
     /// Its power state.
     pub power: PowerState,
     /// The rate of its clocks, in millionths.
@@ -54,8 +54,8 @@ pub struct Machine {
 struct Executor {
     runtime: Runtime,
     began: Instant,
-    passed_us: u64,
-    /// Time that passed during a pause and that the timers have not seen yet.
+    elapsed_us: u64,
+    /// Time that passed during a pause and that has not been added to the runtime's clock yet.
     pending_us: u64,
 }
 
@@ -66,7 +66,7 @@ impl Machine {
             node,
             clocks: Arc::new(Clocks::new(wall_ms)),
             disk: CrashKv::default(),
-            stalls: Arc::default(),
+            is_stalling: Arc::default(),
             power: PowerState::Off,
             rate,
             wall_offset_ms: 0,
@@ -74,7 +74,7 @@ impl Machine {
         }
     }
 
-    /// Switches the machine on and runs `task`, which starts all others. `seed` determines the random decisions of
+    /// Switches the machine on and runs `task`, which starts all other tasks. `seed` determines the random decisions of
     /// the runtime.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl Machine {
         self.runtime = Some(Executor {
             runtime,
             began,
-            passed_us: 0,
+            elapsed_us: 0,
             pending_us: 0,
         });
         self.power = PowerState::On;
@@ -108,12 +108,12 @@ impl Machine {
         }
     }
 
-    /// Crashes the machine: all tasks end, and unflushed data is lost except for the first `survivors` batches.
-    pub fn crash(&mut self, survivors: usize) {
+    /// Crashes the machine: all tasks end, and unflushed data is lost except for the first `kept_batches` batches.
+    pub fn crash(&mut self, kept_batches: usize) {
         if let Some(executor) = self.runtime.take() {
             executor.runtime.shutdown_background();
         }
-        self.disk.crash(survivors);
+        self.disk.crash(kept_batches);
         self.power = PowerState::Off;
     }
 
@@ -125,9 +125,9 @@ impl Machine {
 
     /// Advances the clocks by `true_us` of true time and runs everything that is due.
     pub fn step(&mut self, true_us: u64, wall_ms: u64) {
-        let own_us = at_rate(true_us, self.rate);
+        let local_us = at_rate(true_us, self.rate);
         self.clocks
-            .pass(own_us, self.power != PowerState::Suspended);
+            .advance(local_us, self.power != PowerState::Suspended);
         self.clocks
             .set_wall(wall_ms.saturating_add_signed(self.wall_offset_ms));
         let Some(executor) = &mut self.runtime else {
@@ -135,17 +135,17 @@ impl Machine {
         };
         match self.power {
             PowerState::Off | PowerState::Suspended => {}
-            PowerState::Paused => executor.pending_us += own_us,
+            PowerState::Paused => executor.pending_us += local_us,
             PowerState::On => {
                 let pending = Duration::from_micros(std::mem::take(&mut executor.pending_us));
-                executor.passed_us += own_us;
+                executor.elapsed_us += local_us;
                 if !pending.is_zero() {
                     executor.began += pending;
                     executor
                         .runtime
                         .block_on(async move { tokio::time::advance(pending).await });
                 }
-                let until = executor.began + Duration::from_micros(executor.passed_us);
+                let until = executor.began + Duration::from_micros(executor.elapsed_us);
                 // the timer can only be created inside of the runtime
                 executor
                     .runtime

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use ampora_chaos::determinism;
 use ampora_chaos::machine::IS_DETERMINISTIC;
-use ampora_chaos::same;
 use ampora_chaos::sweep::{self, Sweep};
 use ampora_chaos::trace::Trace;
 use ampora_chaos::world::World;
@@ -62,7 +62,7 @@ fn main() -> anyhow::Result<()> {
             let mut all_identical = true;
             for seed in seeds {
                 all_identical &=
-                    same::compare(seed, &current_program()?, &mut std::io::stdout().lock())?;
+                    determinism::compare(seed, &current_program()?, &mut std::io::stdout().lock())?;
             }
             std::process::exit(i32::from(!all_identical));
         }

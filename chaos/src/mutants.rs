@@ -1,6 +1,7 @@
-//! Maps each mutant to the invariants that must detect it.
+//! Maps each mutant (a deliberately injected bug) to the invariants that must detect it.
 //!
-//! Any violation shows that something is wrong. Only the expected one shows that the check of that invariant works.
+//! Any violation shows that something is wrong. Only a violation of the expected invariant proves that this invariant's
+//! check works.
 
 use ampora_raft::mutants::Mutant;
 
@@ -44,7 +45,7 @@ mod tests {
 
     /// Each invariant has a mutant that no other invariant is expected to detect.
     #[test]
-    fn every_check_has_a_bug_of_its_own() {
+    fn each_invariant_has_a_dedicated_mutant() {
         for name in [
             "replicas_agree",
             "acked_survives",
@@ -65,8 +66,11 @@ mod tests {
             "paused_means_paused",
             "rollback_reaches_all",
         ] {
-            let mut all = Mutant::ALL.iter();
-            assert!(all.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");
+            let mut mutants = Mutant::ALL.iter();
+            assert!(
+                mutants.any(|(mutant, _)| expected(*mutant) == [name]),
+                "{name}"
+            );
         }
     }
 

@@ -1,8 +1,8 @@
 //! Injects faults into machines, clocks and the network.
 //!
-//! One or several faults are active at a time, each for a limited period. They are chosen by random numbers that are
-//! used for nothing else. Faults that reveal known kinds of bugs are required, so that most runs contain all of
-//! them.
+//! One or several faults are active at a time, each for a limited period. They are chosen by a dedicated random number
+//! generator. Faults that reveal known kinds of bugs are preferred until they have occurred, so that most runs contain
+//! all of them.
 
 use std::sync::atomic::Ordering;
 
@@ -27,12 +27,12 @@ enum Fault {
     Pause,
     Suspend,
     LongSuspend,
-    WallAhead,
-    WallBack,
-    Cut,
-    OneWay,
+    WallClockAhead,
+    WallClockBack,
+    Partition,
+    OneWayPartition,
     Isolate,
-    Outage,
+    PowerOutage,
     Drift,
     LinkQuality,
 }
@@ -45,12 +45,12 @@ impl Fault {
         Self::Pause,
         Self::Suspend,
         Self::LongSuspend,
-        Self::WallAhead,
-        Self::WallBack,
-        Self::Cut,
-        Self::OneWay,
+        Self::WallClockAhead,
+        Self::WallClockBack,
+        Self::Partition,
+        Self::OneWayPartition,
         Self::Isolate,
-        Self::Outage,
+        Self::PowerOutage,
         Self::Drift,
         Self::LinkQuality,
         Self::LinkQuality,
@@ -60,16 +60,16 @@ impl Fault {
     const REQUIRED: &[Self] = &[
         Self::KillUnflushed,
         Self::LongSuspend,
-        Self::WallAhead,
-        Self::WallBack,
-        Self::OneWay,
+        Self::WallClockAhead,
+        Self::WallClockBack,
+        Self::OneWayPartition,
         Self::Isolate,
-        Self::Outage,
+        Self::PowerOutage,
         Self::Drift,
     ];
 }
 
-/// An active fault of a machine and its end.
+/// An active fault of a machine, and the time at which it ends.
 #[derive(Clone, Copy, Debug)]
 struct ActiveFault {
     /// The index of the machine in `World::machines`.
@@ -83,7 +83,7 @@ pub struct Nemesis {
     rng: Rng,
     /// Faults that this run should still contain. The last one is next.
     required: Vec<Fault>,
-    next_us: u64,
+    next_fault_us: u64,
     active: Vec<ActiveFault>,
     network_until_us: Option<u64>,
     /// The time of the next power outage of all machines. Their disks stall until then.
@@ -91,7 +91,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Creates a nemesis that draws from `rng`.
+    /// Creates a fault injector that takes its random numbers from `rng`.
     pub fn new(mut rng: Rng) -> Self {
         let mut required = Fault::REQUIRED.to_vec();
         for position in (1..required.len()).rev() {
@@ -101,7 +101,7 @@ impl Nemesis {
         Self {
             rng,
             required,
-            next_us: 0,
+            next_fault_us: 0,
             active: Vec::new(),
             network_until_us: None,
             outage_us: None,
@@ -131,10 +131,10 @@ impl Nemesis {
         }
         if self.outage_us.is_some_and(|outage_us| outage_us <= now_us) {
             self.outage_us = None;
-            self.outage(world);
+            self.cut_power(world);
         }
-        if self.next_us <= now_us {
-            self.next_us = now_us + self.rng.between(200_000, 3_000_000);
+        if self.next_fault_us <= now_us {
+            self.next_fault_us = now_us + self.rng.between(200_000, 3_000_000);
             self.inject_random(world);
         }
         Ok(())
@@ -177,19 +177,20 @@ impl Nemesis {
     }
 
     /// Returns a running machine at random, with a preference for the leader.
-    fn victim(&mut self, world: &World) -> Option<usize> {
+    fn pick_victim(&mut self, world: &World) -> Option<usize> {
         let leader = world.leader().filter(|_| self.rng.chance(400));
-        let any = usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
-        let index = leader.or(any)?;
+        let random_index =
+            usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
+        let index = leader.or(random_index)?;
         (world.power(index) == PowerState::On).then_some(index)
     }
 
     fn inject_random(&mut self, world: &mut World) {
-        let Some(index) = self.victim(world) else {
+        let Some(index) = self.pick_victim(world) else {
             return;
         };
-        let wanted = self.required.last().filter(|_| self.rng.chance(500));
-        let fault = wanted.or_else(|| self.rng.pick(Fault::ALL));
+        let preferred = self.required.last().filter(|_| self.rng.chance(500));
+        let fault = preferred.or_else(|| self.rng.pick(Fault::ALL));
         let Some(fault) = fault.copied() else {
             return;
         };
@@ -205,25 +206,25 @@ impl Nemesis {
     fn inject(&mut self, world: &mut World, index: usize, fault: Fault) -> bool {
         match fault {
             Fault::Crash => {
-                let survivors = usize::try_from(self.rng.below(6)).unwrap_or(0);
-                self.crash(world, index, survivors);
+                let kept_batches = usize::try_from(self.rng.below(6)).unwrap_or(0);
+                self.crash(world, index, kept_batches);
             }
             Fault::KillUnflushed => return self.kill_unflushed(world),
-            Fault::Pause => self.stop(world, index, PowerState::Paused, 100_000),
-            Fault::Suspend => self.stop(world, index, PowerState::Suspended, 100_000),
-            Fault::LongSuspend => self.stop(world, index, PowerState::Suspended, LEASE_US),
-            Fault::WallAhead => {
+            Fault::Pause => self.freeze(world, index, PowerState::Paused, 100_000),
+            Fault::Suspend => self.freeze(world, index, PowerState::Suspended, 100_000),
+            Fault::LongSuspend => self.freeze(world, index, PowerState::Suspended, LEASE_US),
+            Fault::WallClockAhead => {
                 // only the clock of the leader could influence decisions
                 let index = world.leader().unwrap_or(index);
                 self.jump_wall_clock(world, index, 1);
             }
-            Fault::WallBack => self.jump_wall_clock(world, index, -1),
-            Fault::Cut => {
+            Fault::WallClockBack => self.jump_wall_clock(world, index, -1),
+            Fault::Partition => {
                 let is_partial = self.rng.chance(500);
                 let duration_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, index, (true, true), is_partial, duration_us);
             }
-            Fault::OneWay => {
+            Fault::OneWayPartition => {
                 let to = self.rng.chance(500);
                 let duration_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, index, (to, !to), false, duration_us);
@@ -232,27 +233,27 @@ impl Nemesis {
                 let duration_us = self.rng.between(LEASE_US, 9_000_000);
                 self.cut(world, index, (true, true), false, duration_us);
             }
-            Fault::Outage if self.outage_us.is_some() => return false,
-            Fault::Outage => {
+            Fault::PowerOutage if self.outage_us.is_some() => return false,
+            Fault::PowerOutage => {
                 // until the outage, nothing is flushed, so only data that was acknowledged too early can be lost
                 set_disks_stalling(world, true);
                 let now_us = world.trace.now_us();
                 self.outage_us = Some(now_us + self.rng.between(200_000, 3_000_000));
                 world.trace.note("nemesis", format_args!("all disks stall"));
             }
-            Fault::Drift => return self.drift(world),
+            Fault::Drift => return self.inject_drift(world),
             Fault::LinkQuality => self.degrade_network(world),
         }
         true
     }
 
-    fn crash(&mut self, world: &mut World, index: usize, survivors: usize) {
-        world.crash(index, survivors);
+    fn crash(&mut self, world: &mut World, index: usize, kept_batches: usize) {
+        world.crash(index, kept_batches);
         let until_us = world.trace.now_us() + self.rng.between(100_000, 7_000_000);
         self.active.push(ActiveFault { index, until_us });
         world.trace.note(
             "nemesis",
-            format_args!("n{} crashes, {survivors} batches survive", index + 1),
+            format_args!("n{} crashes, {kept_batches} batches survive", index + 1),
         );
     }
 
@@ -267,7 +268,7 @@ impl Nemesis {
         let machine = world.machines.get(index);
         if machine.is_none_or(|machine| machine.disk.unflushed() == 0) {
             // keep the fault and retry at once, because there are almost always unflushed entries
-            self.next_us = world.trace.now_us();
+            self.next_fault_us = world.trace.now_us();
             return false;
         }
         world
@@ -277,7 +278,7 @@ impl Nemesis {
         true
     }
 
-    fn stop(&mut self, world: &mut World, index: usize, power: PowerState, shortest_us: u64) {
+    fn freeze(&mut self, world: &mut World, index: usize, power: PowerState, shortest_us: u64) {
         let now_us = world.trace.now_us();
         let until_us = now_us + self.rng.between(shortest_us, 12_000_000);
         self.active.push(ActiveFault { index, until_us });
@@ -355,14 +356,14 @@ impl Nemesis {
         world.trace.note("nemesis", format_args!("{quality:?}"));
     }
 
-    /// Crashes all machines at once. Each is switched on again at a time of its own.
-    fn outage(&mut self, world: &mut World) {
+    /// Crashes all machines at once. Each is switched on again after its own random delay.
+    fn cut_power(&mut self, world: &mut World) {
         let now_us = world.trace.now_us();
         set_disks_stalling(world, false);
         for index in 0..world.machines.len() {
             self.active.retain(|fault| fault.index != index);
-            let survivors = usize::try_from(self.rng.below(3)).unwrap_or(0);
-            world.crash(index, survivors);
+            let kept_batches = usize::try_from(self.rng.below(3)).unwrap_or(0);
+            world.crash(index, kept_batches);
             let until_us = now_us + self.rng.between(100_000, 4_000_000);
             self.active.push(ActiveFault { index, until_us });
         }
@@ -371,9 +372,9 @@ impl Nemesis {
             .note("nemesis", format_args!("power outage of all machines"));
     }
 
-    /// Makes the clock of the leader as fast and that of another node as slow as allowed, and isolates the slow node
-    /// for longer than its lease.
-    fn drift(&mut self, world: &mut World) -> bool {
+    /// Sets the leader's clock to the fastest allowed rate and another node's clock to the slowest, and isolates the
+    /// slow node for longer than its lease.
+    fn inject_drift(&mut self, world: &mut World) -> bool {
         let Some(leader) = world.leader() else {
             return false;
         };
@@ -401,7 +402,7 @@ impl Nemesis {
         let duration_us = self.rng.between(6_000_000, 8_000_000);
         self.extend_network_faults(now_us + duration_us);
         // no other faults for as long as the lease may last
-        self.next_us = now_us + 6_000_000;
+        self.next_fault_us = now_us + 6_000_000;
         world.trace.note(
             "nemesis",
             format_args!("n{isolated} is slow and cut off, the leader is fast"),
@@ -410,8 +411,8 @@ impl Nemesis {
     }
 }
 
-fn set_disks_stalling(world: &World, stalls: bool) {
+fn set_disks_stalling(world: &World, is_stalling: bool) {
     for machine in &world.machines {
-        machine.stalls.store(stalls, Ordering::Relaxed);
+        machine.is_stalling.store(is_stalling, Ordering::Relaxed);
     }
 }

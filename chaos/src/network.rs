@@ -2,8 +2,8 @@
 //!
 //! It loses, delays, duplicates and reorders messages, and has partitions.
 //!
-//! A partition may affect only one direction. The fate of a message is decided when it is sent, by random numbers
-//! that are used for nothing else.
+//! A partition may affect only one direction. A dedicated random number generator decides whether a message is lost,
+//! delayed or duplicated when it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,8 +27,8 @@ use crate::trace::Trace;
 /// Maximum number of messages in transit. Further messages are lost, as in a router with full buffers.
 const IN_FLIGHT_MAX: usize = 20_000;
 
-/// The envelope of messages. The simulation works with any kind.
-pub const ENVELOPE: EnvelopeKind = EnvelopeKind::LogEntry;
+/// The envelope kind with which messages are encoded. The simulation works with any kind.
+pub const ENVELOPE_KIND: EnvelopeKind = EnvelopeKind::LogEntry;
 
 /// How unreliable the network is.
 #[derive(Clone, Copy, Debug)]
@@ -63,15 +63,15 @@ pub struct Packet {
     /// The call to which it belongs.
     pub call: u64,
     /// A request or a response.
-    pub load: Payload,
+    pub payload: Payload,
 }
 
 /// The content of a message.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// A request of consensus.
+    /// An encoded Raft request.
     Request(Bytes),
-    /// A response of consensus.
+    /// An encoded Raft response.
     Response(Bytes),
 }
 
@@ -93,7 +93,7 @@ struct State {
     in_flight: BTreeMap<(u64, u64), Packet>,
     /// Directions that are cut.
     cut: BTreeSet<(NodeId, NodeId)>,
-    waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
+    pending_calls: BTreeMap<u64, oneshot::Sender<Bytes>>,
 }
 
 impl fmt::Debug for Network {
@@ -112,7 +112,7 @@ impl Network {
             sent: 0,
             in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
-            waiting: BTreeMap::new(),
+            pending_calls: BTreeMap::new(),
         };
         Self {
             addresses: Addresses::default(),
@@ -146,7 +146,7 @@ impl Network {
     /// Sends a message.
     pub fn send(&self, packet: Packet) {
         // a response uses the connection of its request, so it needs no address
-        if matches!(packet.load, Payload::Request(_))
+        if matches!(packet.payload, Payload::Request(_))
             && !self.addresses.reaches(packet.from, packet.to)
         {
             return;
@@ -174,7 +174,7 @@ impl Network {
 
     /// Removes and returns the messages that have arrived, in the order of arrival. Messages whose direction was cut
     /// in the meantime are lost.
-    pub fn arrived(&self) -> Vec<Packet> {
+    pub fn take_arrived(&self) -> Vec<Packet> {
         let now_us = self.trace.now_us();
         let mut state = self.state.lock();
         let later = state.in_flight.split_off(&(now_us + 1, 0));
@@ -186,19 +186,19 @@ impl Network {
     }
 
     /// Passes a response to the waiting call.
-    pub fn answered(&self, call: u64, bytes: Bytes) {
-        if let Some(waiting) = self.state.lock().waiting.remove(&call) {
+    pub fn deliver_response(&self, call: u64, bytes: Bytes) {
+        if let Some(sender) = self.state.lock().pending_calls.remove(&call) {
             // the caller may have given up
-            drop(waiting.send(bytes));
+            drop(sender.send(bytes));
         }
     }
 
     /// Returns the number of calls that wait for a response.
     pub fn calls(&self) -> usize {
-        self.state.lock().waiting.len()
+        self.state.lock().pending_calls.len()
     }
 
-    /// Returns the network as one node sees it.
+    /// Returns a node's endpoint of the network.
     pub fn of(&self, node: NodeId) -> Arc<Endpoint> {
         Arc::new(Endpoint {
             node,
@@ -207,7 +207,7 @@ impl Network {
     }
 }
 
-/// The network as one node sees it.
+/// The endpoint through which one node calls other nodes.
 #[derive(Debug)]
 pub struct Endpoint {
     node: NodeId,
@@ -222,7 +222,7 @@ struct CallGuard {
 
 impl Drop for CallGuard {
     fn drop(&mut self) {
-        self.network.state.lock().waiting.remove(&self.number);
+        self.network.state.lock().pending_calls.remove(&self.number);
     }
 }
 
@@ -231,17 +231,17 @@ impl PeerNetwork for Endpoint {
         &self,
         target: NodeId,
         request: RaftRequest,
-        within: Duration,
+        time_limit: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let (node, network) = (self.node, self.network.clone());
         async move {
-            let bytes = codec::encode(ENVELOPE, &request)?;
-            let (answer, answered) = oneshot::channel();
+            let bytes = codec::encode(ENVELOPE_KIND, &request)?;
+            let (reply_tx, reply_rx) = oneshot::channel();
             let number = {
                 let mut state = network.state.lock();
                 state.calls += 1;
                 let number = state.calls;
-                state.waiting.insert(number, answer);
+                state.pending_calls.insert(number, reply_tx);
                 number
             };
             let _call = CallGuard {
@@ -252,12 +252,14 @@ impl PeerNetwork for Endpoint {
                 from: node,
                 to: target,
                 call: number,
-                load: Payload::Request(bytes.into()),
+                payload: Payload::Request(bytes.into()),
             });
-            let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-            let bytes = tokio::time::timeout(within, answered).await.map_err(late)?;
+            let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+            let bytes = tokio::time::timeout(time_limit, reply_rx)
+                .await
+                .map_err(timed_out)?;
             let bytes = bytes.map_err(io::Error::other)?;
-            codec::decode(ENVELOPE, &bytes)
+            codec::decode(ENVELOPE_KIND, &bytes)
         }
         .boxed()
     }

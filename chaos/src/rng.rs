@@ -18,12 +18,12 @@ pub(crate) fn mixed(state: u64) -> u64 {
 pub struct Rng(u64);
 
 impl Rng {
-    /// Creates the generator of a seed for a purpose.
+    /// Creates a generator from the seed of the run. Each value of `purpose` yields an independent sequence.
     pub fn new(seed: u64, purpose: u64) -> Self {
         Self(mixed(mixed(seed) ^ purpose.wrapping_mul(STEP)))
     }
 
-    /// Returns any number.
+    /// Returns a random 64-bit number.
     pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(STEP);
         mixed(self.0)
@@ -39,9 +39,9 @@ impl Rng {
         from + self.below(end.saturating_sub(from))
     }
 
-    /// Returns true with a probability of `in_thousand` per thousand.
-    pub fn chance(&mut self, in_thousand: u64) -> bool {
-        self.below(1000) < in_thousand
+    /// Returns true with a probability of `per_mille` per thousand.
+    pub fn chance(&mut self, per_mille: u64) -> bool {
+        self.below(1000) < per_mille
     }
 
     /// Returns a random element.

@@ -1,4 +1,4 @@
-//! Runs many seeds on all cores.
+//! Runs the simulation with many seeds, in parallel on all cores.
 //!
 //! Each run has a process of its own, because thread-local state would affect later runs.
 
@@ -66,7 +66,7 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut found_by = None;
         run_on_all_cores(program, &seeds, Some(name), |seed, text| {
-            // a bug may also violate other invariants, which says nothing about the check that should find it
+            // a bug may also violate other invariants, but that does not prove that the expected check works
             let expected = text.filter(|text| mutants::is_detected(*mutant, text));
             if let (None, Some(text)) = (&found_by, expected) {
                 found_by = Some((seed, text));
@@ -106,11 +106,11 @@ fn run_on_all_cores(
 ) -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut running: std::collections::VecDeque<(u64, Child)> = Default::default();
-    let mut waiting = seeds.iter();
+    let mut remaining_seeds = seeds.iter();
     let mut keep_running = true;
     loop {
         while keep_running && running.len() < cores {
-            let Some(seed) = waiting.next() else {
+            let Some(seed) = remaining_seeds.next() else {
                 break;
             };
             let mut command = Command::new(program);
@@ -128,10 +128,10 @@ fn run_on_all_cores(
         let Some((seed, child)) = running.pop_front() else {
             return Ok(());
         };
-        let ended = child.wait_with_output()?;
-        let text = String::from_utf8_lossy(&ended.stderr).into_owned();
+        let output = child.wait_with_output()?;
+        let text = String::from_utf8_lossy(&output.stderr).into_owned();
         let found =
-            (!ended.status.success()).then(|| format!("{text}seed {seed}: {}\n", ended.status));
+            (!output.status.success()).then(|| format!("{text}seed {seed}: {}\n", output.status));
         if keep_running {
             keep_running = on_result(seed, found)?;
         }

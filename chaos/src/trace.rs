@@ -1,6 +1,6 @@
 //! The trace of a run, and the violations that were found.
 //!
-//! Every line has the true time, which code inside the simulation cannot see.
+//! Every line starts with the *true time*: the simulation's reference time, which simulated programs cannot read.
 
 use std::fmt;
 use std::io::Write;
@@ -61,14 +61,14 @@ impl Trace {
     }
 
     /// Advances the true time.
-    pub fn pass(&self, us: u64) {
+    pub fn advance(&self, us: u64) {
         self.inner.now_us.fetch_add(us, Ordering::Relaxed);
     }
 
     /// Adds a line to the trace.
-    pub fn note(&self, who: &str, what: fmt::Arguments<'_>) {
+    pub fn note(&self, source: &str, message: fmt::Arguments<'_>) {
         let us = self.now_us();
-        let line = format!("{:>9}.{:03} {who} {what}\n", us / 1000, us % 1000);
+        let line = format!("{:>9}.{:03} {source} {message}\n", us / 1000, us % 1000);
         let mut out = self.inner.out.lock();
         out.lines += 1;
         for byte in line.bytes() {
@@ -81,10 +81,10 @@ impl Trace {
     }
 
     /// Records a violation of an invariant.
-    pub fn violation(&self, invariant: &str, what: fmt::Arguments<'_>) {
-        self.note("VIOLATION", format_args!("{invariant}: {what}"));
+    pub fn violation(&self, invariant: &str, message: fmt::Arguments<'_>) {
+        self.note("VIOLATION", format_args!("{invariant}: {message}"));
         let mut out = self.inner.out.lock();
-        let text = format!("{invariant}: {what}");
+        let text = format!("{invariant}: {message}");
         if out.violations.len() < VIOLATIONS_MAX && !out.violations.contains(&text) {
             out.violations.push(text);
         }
@@ -95,7 +95,7 @@ impl Trace {
         self.inner.out.lock().violations.clone()
     }
 
-    /// Returns the number of lines and the hash of all lines.
+    /// Flushes the output. Returns the number of lines and the hash of all lines.
     pub fn summary(&self) -> (u64, u64) {
         let mut out = self.inner.out.lock();
         if let Some(trace) = &mut out.trace {

@@ -1,7 +1,7 @@
 //! One run of the simulation, with a cluster, its clients and its faults, from one seed.
 //!
-//! True time advances in small steps. In each step, messages arrive and every machine does what is due, one after the
-//! other on one thread.
+//! *True time*, the simulation's reference time, advances in small steps. In each step, messages are delivered, and the
+//! machines run their due tasks one after the other on one thread.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ const FAULTS_UNTIL_US: u64 = 45_000_000;
 /// The length of the period with faults during a staged rollout.
 const STAGED_FAULTS_US: u64 = 12_000_000;
 
-/// The time within which everything must recover from the faults, and from the drill.
+/// The time within which everything must recover, both after the random faults and after the drill (an operational
+/// accident).
 const RECOVERY_US: u64 = 155_000_000;
 
 /// Interval between checks of the invariant `bounded`.
@@ -66,11 +67,12 @@ pub struct World {
 }
 
 impl World {
-    /// Creates the simulation for a seed. Reported bodies are stored as real files in the directory `bodies`.
+    /// Creates the simulation for a seed. The large reports of agents (bodies) are stored as real files in the
+    /// directory `bodies`.
     pub fn new(seed: u64, trace: Trace, bodies: PathBuf) -> Self {
         let mut rng = Rng::new(seed, 0);
         let nodes = if rng.chance(500) { 3 } else { 5 };
-        // in one of eight runs, the clocks drift more than leases allow for
+        // in one run out of eight, the clocks drift more than leases are designed to tolerate
         let exceeds_bound = rng.chance(125);
         let machines: Vec<_> = (1..=nodes)
             .map(|node| {
@@ -144,7 +146,7 @@ impl World {
         self.trace.note("world", format_args!("no more faults"));
         self.recover();
         if self.is_clean() {
-            self.drill(seed, &backups)?;
+            self.run_drill(seed, &backups)?;
             self.recover();
         }
         if self.is_clean() && seed % 4 == 1 {
@@ -184,7 +186,7 @@ impl World {
         self.recover();
         if self.is_clean() {
             result.try_recv()??;
-            self.oracle.rolled_back(&self.clients.agents.lock());
+            self.oracle.check_rollback(&self.clients.agents.lock());
         }
         Ok(())
     }
@@ -194,7 +196,7 @@ impl World {
         self.trace.violations().is_empty()
     }
 
-    /// Runs until everything has recovered or the time for that is over, and checks the result.
+    /// Runs until everything has recovered or the recovery period is over, and checks the result.
     fn recover(&mut self) {
         let until_us = self.trace.now_us() + RECOVERY_US;
         while self.trace.now_us() < until_us && self.is_clean() {
@@ -216,17 +218,17 @@ impl World {
     }
 
     fn step(&mut self) {
-        self.trace.pass(STEP_US);
+        self.trace.advance(STEP_US);
         let wall_ms = WALL_MS + self.trace.now_us() / 1000;
-        for packet in self.network.arrived() {
+        for packet in self.network.take_arrived() {
             let handle = self.handles.iter().find(|handle| handle.node == packet.to);
             let inbox = handle.and_then(|handle| handle.with(|process| process.inbox.clone()));
             if let Some(inbox) = inbox {
                 // a full buffer loses messages
                 drop(inbox.try_send(packet));
-            } else if let Payload::Response(bytes) = packet.load {
+            } else if let Payload::Response(bytes) = packet.payload {
                 // the restart checks run before a node has an inbox
-                self.network.answered(packet.call, bytes);
+                self.network.deliver_response(packet.call, bytes);
             }
         }
         for machine in &mut self.machines {
@@ -275,7 +277,7 @@ impl World {
             handle: handle.clone(),
             clocks: machine.clocks.clone(),
             disk: machine.disk.clone(),
-            stalls: machine.stalls.clone(),
+            is_stalling: machine.is_stalling.clone(),
             network: self.network.clone(),
             trace: self.trace.clone(),
             oracle: self.oracle.clone(),
@@ -285,13 +287,13 @@ impl World {
         }
     }
 
-    /// Crashes a machine. Only the first `survivors` unflushed batches remain on its disk.
-    pub fn crash(&mut self, index: usize, survivors: usize) {
+    /// Crashes a machine. Only the first `kept_batches` unflushed batches remain on its disk.
+    pub fn crash(&mut self, index: usize, kept_batches: usize) {
         if let Some(handle) = self.handles.get(index) {
             handle.clear();
         }
         if let Some(machine) = self.machines.get_mut(index) {
-            machine.crash(survivors);
+            machine.crash(kept_batches);
         }
         if let Some(handle) = self.handles.get(index) {
             handle.clear();
@@ -325,10 +327,10 @@ async fn form_cluster(handles: &[NodeHandle]) {
     let level = Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     };
-    retry_until_success(first, |answer| OperatorRequest::Propose {
+    retry_until_success(first, |reply_tx| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
         proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),
-        answer,
+        reply_tx,
     })
     .await;
     let mut steps: Vec<_> = others
@@ -342,9 +344,9 @@ async fn form_cluster(handles: &[NodeHandle]) {
         handles.iter().map(|handle| handle.node).collect(),
     ));
     for step in steps {
-        retry_until_success(first, |answer| OperatorRequest::Step {
+        retry_until_success(first, |reply_tx| OperatorRequest::Step {
             step: step.clone(),
-            answer,
+            reply_tx,
         })
         .await;
     }
@@ -357,10 +359,10 @@ pub(crate) async fn retry_until_success<T, E>(
 ) {
     loop {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        let (answer, answered) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         let sender = handle.with(|process| process.requests.clone());
-        if sender.is_some_and(|sender| sender.try_send(make_request(answer)).is_ok())
-            && let Ok(Ok(_)) = answered.await
+        if sender.is_some_and(|sender| sender.try_send(make_request(reply_tx)).is_ok())
+            && let Ok(Ok(_)) = reply_rx.await
         {
             return;
         }

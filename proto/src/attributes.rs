@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use crate::InstanceUid;
 use crate::wire::{self, any_value};
 
-/// One attribute, as selectors match it and the API shows it.
+/// One attribute, in the form that selectors match and the API returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attribute {
     /// The attribute's key.
@@ -78,7 +78,7 @@ pub fn identity(attributes: &[Attribute], uid: InstanceUid) -> Identity {
     }
 }
 
-/// A stable 64-bit hash of the merged attributes. It tells two agents that share a uid apart (C-274).
+/// A stable 64-bit hash of the merged attributes. It distinguishes two agents that use the same uid (C-274).
 pub fn fingerprint(attributes: &[Attribute]) -> u64 {
     let mut bytes = Vec::new();
     for attribute in attributes {
@@ -90,6 +90,7 @@ pub fn fingerprint(attributes: &[Attribute]) -> u64 {
     crate::frame::digest(&bytes)
 }
 
+/// Returns the value as text, and whether it is a scalar.
 fn text(value: Option<&wire::AnyValue>) -> (String, bool) {
     use any_value::Value as Any;
     match value.and_then(|value| value.value.as_ref()) {
@@ -180,8 +181,8 @@ fn details_json(components: &BTreeMap<String, wire::ComponentDetails>) -> Value 
     Value::Object(pairs.collect())
 }
 
-/// Formats a time as RFC 3339 in UTC with milliseconds; 0 becomes null (C-108). The range of `u64` ends in the year
-/// 2554.
+/// Formats a time as RFC 3339 in UTC with milliseconds; 0 becomes null (C-108). Every `u64` can be formatted, because
+/// its range ends in the year 2554.
 fn time_json(unix_nano: u64) -> Value {
     if unix_nano == 0 {
         return Value::Null;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 /// Capabilities of an agent, named as in the specification.
 pub mod agent {
-    /// Reports its status. Always set by the specification, but some clients omit it (C-081).
+    /// Reports its status. The specification requires this bit, but some clients omit it (C-081).
     pub const REPORTS_STATUS: u64 = 0x1;
     /// Accepts remote configuration.
     pub const ACCEPTS_REMOTE_CONFIG: u64 = 0x2;
@@ -107,8 +107,11 @@ mod tests {
     #[test]
     fn names_match_the_schema() {
         for (bit, name) in AGENT_NAMES.iter().enumerate() {
-            let known = crate::wire::AgentCapabilities::try_from(1 << bit).unwrap();
-            assert_eq!(known.as_str_name(), format!("AgentCapabilities_{name}"));
+            let capability = crate::wire::AgentCapabilities::try_from(1 << bit).unwrap();
+            assert_eq!(
+                capability.as_str_name(),
+                format!("AgentCapabilities_{name}")
+            );
         }
     }
 

@@ -9,17 +9,17 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 pub const FILES_MAX: usize = 256;
 /// Limit for one file name.
 pub const NAME_BYTES_MAX: usize = 1024;
-/// Limit for one content type. Real ones are shorter than a hundred bytes.
+/// Limit for one content type. Real content types are shorter than a hundred bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 256;
-/// Upper bound for the canonical encoding: all bodies, and for each file its name, its content type and three
+/// Upper bound for the canonical encoding: all bodies, and for each file its name, its content type and three 4-byte
 /// lengths.
 pub const ENCODED_BYTES_MAX: usize =
-    BODY_BYTES_MAX + HEAD_BYTES + FILES_MAX * (NAME_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + 12);
+    BODY_BYTES_MAX + HEADER_BYTES + FILES_MAX * (NAME_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + 12);
 
 /// First bytes of the canonical encoding. The last one is the format version.
 const MAGIC: [u8; 4] = *b"amf\x01";
 /// Length of the magic bytes and the number of files.
-const HEAD_BYTES: usize = MAGIC.len() + 4;
+const HEADER_BYTES: usize = MAGIC.len() + 4;
 
 /// One file. The server does not interpret its body (C-137).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,20 +123,20 @@ impl<'a> IntoIterator for &'a Files {
 /// The form consists of the magic bytes, the number of files, and for each file its name, content type and body. A
 /// length precedes each of the three. All numbers are 32-bit big-endian.
 pub fn encode_files(files: &Files) -> Bytes {
-    let texts: usize = files
+    let metadata_bytes: usize = files
         .iter()
         .map(|file| file.name.len() + file.content_type.len() + 12)
         .sum();
-    let mut out = Vec::with_capacity(HEAD_BYTES + texts + files.body_bytes());
+    let mut out = Vec::with_capacity(HEADER_BYTES + metadata_bytes + files.body_bytes());
     out.extend_from_slice(&MAGIC);
-    out.put_u32(length(files.len()));
+    out.put_u32(length_u32(files.len()));
     for file in files {
         for part in [
             file.name.as_bytes(),
             file.content_type.as_bytes(),
             &file.body,
         ] {
-            out.put_u32(length(part.len()));
+            out.put_u32(length_u32(part.len()));
             out.extend_from_slice(part);
         }
     }
@@ -183,7 +183,7 @@ pub fn hash(files: &Files) -> [u8; 32] {
             b"",
             &file.body,
         ] {
-            sha.update(u64::from(length(part.len())).to_be_bytes());
+            sha.update(u64::from(length_u32(part.len())).to_be_bytes());
             sha.update(part);
         }
     }
@@ -191,7 +191,7 @@ pub fn hash(files: &Files) -> [u8; 32] {
 }
 
 /// Converts a length to `u32`. Lengths within [`Files`] are far below 2³², so the conversion never saturates.
-fn length(length: usize) -> u32 {
+fn length_u32(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
 

@@ -1,14 +1,14 @@
 //! Shortens long texts that agents report.
 //!
-//! The cause of a failure is usually in the last lines, and the failed operation in the first. Both ends are
-//! therefore kept, and the omitted part is marked.
+//! The cause of a failure is usually in the last lines, and the failed operation is named in the first line. Both ends
+//! are therefore kept, and the omitted part is marked.
 
 use std::borrow::Cow;
 
 /// Marks the omitted part.
 pub const CUT: &str = "[... cut ...]";
 
-/// The minimum length of a shortened line; less would not be useful.
+/// The minimum length of a shortened line. A shorter line would not be useful.
 const LINE_BYTES_MIN: usize = 48;
 
 /// The longest escape sequence that is kept whole, such as a terminal colour code.
@@ -48,14 +48,14 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
 /// Returns as many of the last lines as fit, last line first, and whether they are the whole text.
 fn last_lines(text: &str, mut available: usize) -> (Vec<Cow<'_, str>>, bool) {
     let mut lines = Vec::new();
-    for whole in text.rsplit('\n').map(str::trim_end) {
-        if whole.len() < available {
-            available -= whole.len() + 1;
-            lines.push(Cow::Borrowed(whole));
+    for line in text.rsplit('\n').map(str::trim_end) {
+        if line.len() < available {
+            available -= line.len() + 1;
+            lines.push(Cow::Borrowed(line));
             continue;
         }
         if available > LINE_BYTES_MIN {
-            lines.push(Cow::Owned(shorten_line(whole, available - 1)));
+            lines.push(Cow::Owned(shorten_line(line, available - 1)));
         }
         return (lines, false);
     }
@@ -75,7 +75,8 @@ fn shorten_line(text: &str, bytes_max: usize) -> String {
     short
 }
 
-/// The last position up to `at` where the kept start may end. Prefers a nearby end of a word.
+/// Returns the last position up to `at` where the first part of a shortened line may end. Prefers a nearby word
+/// boundary.
 fn end_before(text: &str, at: usize) -> usize {
     let mut at = text.floor_char_boundary(at);
     while let Some(start) = escape_around(text, at) {
@@ -87,11 +88,12 @@ fn end_before(text: &str, at: usize) -> usize {
         .map_or(at, |space| near + space)
 }
 
-/// The first position from `at` on where the kept end may start. Prefers a nearby start of a word.
+/// Returns the first position at or after `at` where the last part of a shortened line may start. Prefers a nearby word
+/// boundary.
 fn start_after(text: &str, at: usize) -> usize {
     let mut at = text.ceil_char_boundary(at);
     while let Some(start) = escape_around(text, at) {
-        at = text.ceil_char_boundary(start + escape_bytes(&text.as_bytes()[start..]));
+        at = text.ceil_char_boundary(start + escape_len(&text.as_bytes()[start..]));
     }
     let near = text.floor_char_boundary(at + (text.len() - at) / 4);
     text[at..near]
@@ -103,21 +105,21 @@ fn start_after(text: &str, at: usize) -> usize {
 fn escape_around(text: &str, at: usize) -> Option<usize> {
     let bytes = text.as_bytes();
     (at.saturating_sub(ESCAPE_BYTES_MAX)..at).find(|&start| {
-        let escaped = bytes[..start]
+        let preceding_backslashes = bytes[..start]
             .iter()
             .rev()
             .take_while(|byte| **byte == b'\\');
         let is_escape_start = match bytes[start] {
-            b'\\' => escaped.count() % 2 == 0,
+            b'\\' => preceding_backslashes.count() % 2 == 0,
             b'\x1b' => true,
             _ => false,
         };
-        is_escape_start && start + escape_bytes(&bytes[start..]) > at
+        is_escape_start && start + escape_len(&bytes[start..]) > at
     })
 }
 
 /// The length of the escape sequence at the start of a text, in JSON, Go, Rust or terminal syntax.
-fn escape_bytes(text: &[u8]) -> usize {
+fn escape_len(text: &[u8]) -> usize {
     let bytes = match text {
         [b'\\', b'u', b'{', rest @ ..] => {
             let digits = rest.iter().take_while(|byte| byte.is_ascii_hexdigit());
@@ -159,7 +161,7 @@ mod tests {
 
     const MAX: usize = 448;
 
-    fn short(text: &str) -> Cow<'_, str> {
+    fn checked_excerpt(text: &str) -> Cow<'_, str> {
         let short = excerpt(text, MAX);
         assert!(short.len() <= MAX, "{} bytes", short.len());
         short
@@ -168,32 +170,33 @@ mod tests {
     #[test]
     fn text_that_fits_is_unchanged() {
         let text = "it\nbroke\n".to_owned() + &"x".repeat(MAX - 9);
-        assert!(matches!(short(&text), Cow::Borrowed(same) if same == text));
-        assert_eq!(short(&("\n".repeat(MAX) + "why\n")), "why");
+        assert!(matches!(checked_excerpt(&text), Cow::Borrowed(same) if same == text));
+        assert_eq!(checked_excerpt(&("\n".repeat(MAX) + "why\n")), "why");
     }
 
     #[test]
     fn reason_in_the_last_lines_of_a_long_log_is_kept() {
         let log = "2026-12-18T17:00:00Z\tinfo\tservice started\n".repeat(25_000);
-        let why = "Error: listen tcp 127.0.0.1:4317: bind: address already in use";
+        let reason = "Error: listen tcp 127.0.0.1:4317: bind: address already in use";
         let end = "collector server run finished with error";
-        let text = format!("Agent exited unexpectedly with exit code 1\n{log}{why}\n{end}\n\n");
-        let short = short(&text);
+        let text = format!("Agent exited unexpectedly with exit code 1\n{log}{reason}\n{end}\n\n");
+        let short = checked_excerpt(&text);
         assert!(short.starts_with("Agent exited unexpectedly with exit code 1\n[... cut ...]\n"));
-        assert!(short.ends_with(&format!("\n{why}\n{end}")), "{short}");
+        assert!(short.ends_with(&format!("\n{reason}\n{end}")), "{short}");
     }
 
-    /// After an unknown component, a collector lists all components that it knows.
+    /// After an unknown component, a collector lists all components that it supports.
     #[test]
     fn both_ends_of_a_long_last_line_are_kept() {
-        let known = "prometheusremotewrite ".repeat(200);
-        let why = "'exporters' unknown type: \"otlpp\"";
-        let text =
-            format!("Agent exited\nfailed to get config:\n\n{why} (valid values: [{known}])");
-        let short = short(&text);
+        let components = "prometheusremotewrite ".repeat(200);
+        let reason = "'exporters' unknown type: \"otlpp\"";
+        let text = format!(
+            "Agent exited\nfailed to get config:\n\n{reason} (valid values: [{components}])"
+        );
+        let short = checked_excerpt(&text);
         assert!(short.starts_with("Agent exited\n"), "{short}");
         assert!(
-            short.contains(why) && short.ends_with("prometheusremotewrite ])"),
+            short.contains(reason) && short.ends_with("prometheusremotewrite ])"),
             "{short}"
         );
     }
@@ -201,7 +204,7 @@ mod tests {
     #[test]
     fn one_long_line_keeps_both_ends() {
         let text = format!("cannot parse {} at line 7", "x".repeat(5_000));
-        let short = short(&text);
+        let short = checked_excerpt(&text);
         assert!(
             short.starts_with("cannot parse ") && short.ends_with(" at line 7"),
             "{short}"

@@ -1,6 +1,7 @@
 //! Encodes and decodes OpAMP messages.
 //!
-//! Covers the header of a WebSocket message, the protobuf body, and the error reply to a malformed message.
+//! Covers the header of a WebSocket message, the protobuf body, and the error reply to a malformed message. References
+//! such as C-010 name rows of the conformance tables in `tests/conformance`.
 
 use bytes::{BufMut, Bytes};
 use prost::Message;
@@ -23,13 +24,14 @@ const HEADERLESS: u8 = 0x0A;
 const REMOTE_CONFIG_KEY: u8 = 0x1A;
 /// The maximum length of a varint.
 const VARINT_BYTES_MAX: usize = 10;
-/// A uid of the wrong length is echoed if it has at most this many bytes. The ULIDs of the old protocol have 26.
+/// A uid of the wrong length is copied into the error reply if it has at most this many bytes. Older OpAMP versions use
+/// ULIDs, which have 26 bytes.
 const ECHO_BYTES_MAX: usize = 64;
 
 /// A well-formed message from an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Incoming {
-    /// The agent's uid from the message; never zero.
+    /// The agent's instance UID from the message. It is never all zeros.
     pub uid: InstanceUid,
     /// The decoded message.
     pub message: wire::AgentToServer,
@@ -176,7 +178,8 @@ pub fn refusal(
     }
 }
 
-/// The size of the protobuf body that `encode_…` would write. Callers compare it with the outbound limit first.
+/// The size of the protobuf body that [`encode_http`] or [`encode_websocket`] would write. Callers compare it with the
+/// outbound limit first.
 pub fn encoded_len(message: &wire::ServerToAgent, remote_config: Option<&Bytes>) -> usize {
     message.encoded_len() + remote_config.map_or(0, Bytes::len)
 }

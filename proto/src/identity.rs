@@ -1,6 +1,7 @@
 //! Resolves conflicts between connections that use the same instance UID, and assigns new UIDs.
 //!
-//! [`Holder`] decides which agent keeps a uid, and [`Aliases`] remembers the uids that were given to the others.
+//! [`Holder`] decides which agent keeps a uid, and [`Aliases`] remembers the uids that were given to the others. Ids
+//! such as C-066 refer to requirements in the conformance tables.
 
 mod holder;
 
@@ -17,7 +18,7 @@ pub const ALIAS_MS: u64 = 600_000;
 /// The number of aliases that a node keeps, about 6 MiB. When it is reached, the least recently used alias is
 /// removed.
 pub const ALIASES_MAX: usize = 65_536;
-/// Signs of life from two agents with the same uid count as one conflict if they occur within this time.
+/// If two agents with the same uid are both active within this time, the uid counts as contested.
 pub const CONTEST_MS: u64 = 60_000;
 /// How long messages from the old connection may still be in transit after a takeover.
 pub const GRACE_MS: u64 = 1_000;
@@ -75,7 +76,7 @@ impl Aliases {
         self.by_old.len()
     }
 
-    /// Returns `true` if there are no aliases. This is the case on most nodes, and saves the lookups.
+    /// Returns `true` if there are no aliases. Most nodes have none, so callers can skip the lookups.
     pub fn is_empty(&self) -> bool {
         self.by_old.is_empty()
     }
@@ -103,10 +104,10 @@ impl Aliases {
         now_ms: u64,
     ) -> InstanceUid {
         self.expire(now_ms);
-        let issued = scopes
+        let existing = scopes
             .iter()
             .find_map(|scope| self.renew(*scope, old, now_ms));
-        let new = issued.unwrap_or(fresh);
+        let new = existing.unwrap_or(fresh);
         for scope in scopes {
             self.insert(
                 *scope,
@@ -123,12 +124,12 @@ impl Aliases {
     /// Removes the aliases that apply only to a closed connection.
     pub fn connection_gone(&mut self, connection: ConnectionKey) {
         let scope = Scope::Connection(connection);
-        let gone: Vec<Uuid> = self
+        let old_uids: Vec<Uuid> = self
             .by_old
             .range((scope, Uuid::nil())..=(scope, Uuid::max()))
             .map(|((_, old), _)| *old)
             .collect();
-        for old in gone {
+        for old in old_uids {
             self.remove(scope, old);
         }
     }

@@ -1,4 +1,5 @@
-//! Plans the next step of a bulk action, as a pure function of the fleet and the time.
+//! Plans the next step of a bulk action, such as a restart of many agents. The plan is a pure function of the
+//! replicated state (the fleet) and the time.
 //!
 //! A restart begins with [`FIRST_BATCH`] agents. Each batch is twice as large as the one before, up to a quarter of
 //! all agents, and opens when the agents of the previous one are healthy again or have run out of time. Disconnected
@@ -16,11 +17,12 @@ use crate::records::{
 /// The size of the first batch. A restart of more agents runs in batches.
 pub const FIRST_BATCH: u32 = 10;
 
-/// How long the result of a batch must stay the same. A restart is confirmed before the health of the new process is
-/// in the log.
+/// How long the result of a batch must stay the same before the next step. The delay is needed because a restart is
+/// confirmed before the new process's health reaches the log.
 pub const SETTLE_MS: u64 = 2_000;
 
-/// How long an action for connected agents waits for the last ones to reconnect, as they do after a node failed.
+/// How long an action for connected agents waits for disconnected ones before it skips them. Agents disconnect briefly
+/// when their node fails.
 pub const RECONNECT_MS: u64 = 30_000;
 
 /// How long an incomplete action waits for its remaining agents to be added before it is stopped.
@@ -70,7 +72,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
     if has_selector {
         return None;
     }
-    let pending = fleet.queued_of(dispatch.id);
+    let pending = fleet.queued_agents(dispatch.id);
     let offline: Vec<_> = pending.filter(|uid| !is_connected(fleet, *uid)).collect();
     split_into_entries(RECONNECT_MS, &offline, DispatchMove::Skip)
 }
@@ -148,7 +150,7 @@ fn unhealthy_after_batch(
 /// Returns `true` if an agent that was sent a restart is connected and does not report bad health.
 fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
     let is_confirmed = delivery.state == DeliveryState::Succeeded;
-    // These errors are caused by a node or a connection, so only the state of the agent counts.
+    // These errors come from a node or a connection, not from the agent, so the agent's current health decides.
     let is_unobserved = matches!(
         delivery.state,
         DeliveryState::Failed(DeliveryError::OutcomeUnknown | DeliveryError::Unconfirmed)

@@ -1,4 +1,4 @@
-//! Effects: what changed in the fleet when an entry was applied.
+//! Effects: notifications of what changed in the replicated state (the fleet) when a log entry was applied.
 //!
 //! Effects wake tasks that compare the desired with the actual state. They carry no decisions, so losing or repeating
 //! one is harmless.
@@ -16,7 +16,7 @@ pub enum Effect {
         uid: InstanceUid,
         /// The previous owner.
         from: NodeId,
-        /// The fence of the ended session.
+        /// The fence (ownership number) of the ended session.
         fence: Fence,
     },
     /// The record of an agent changed.
@@ -55,7 +55,7 @@ pub enum Effect {
     },
     /// A token changed.
     TokensChanged,
-    /// An agent may be offered a version again on which it failed.
+    /// A version that failed on an agent may be offered to that agent again.
     FailureForgotten {
         /// The agent.
         uid: InstanceUid,

@@ -28,11 +28,11 @@ number! {
     NodeId
 }
 number! {
-    /// Numbers the starts of a node. Sessions and leases of an older epoch are void.
+    /// A number that grows each time a node registers. Sessions and leases of an older epoch are void.
     Epoch
 }
 number! {
-    /// Fencing token of a session or lease. Fences only grow, and an operation with an old one has no effect.
+    /// Fencing token of a session or lease. Fences only grow, and an operation with an outdated fence has no effect.
     Fence
 }
 number! {
@@ -48,7 +48,7 @@ number! {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
 
-/// SHA-256 of a body that an agent reported. The node that owns the agent stores the body as a file.
+/// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body as a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
 

@@ -1,9 +1,10 @@
-//! The replicated state of the fleet: a pure state machine and its adapter for openraft.
+//! The *fleet* is the state that all nodes replicate: agents, groups, configurations and more. This crate contains its
+//! pure state machine and the adapter for openraft.
 //!
 //! - [`fleet`] is the state machine. `apply` is a function of the state and a log entry.
 //! - [`proposal`], [`outcome`], [`effect`] and [`records`] are its inputs, outputs and data.
 //! - [`selector`] is the language that selects agents.
-//! - [`time`] assigns fleet time to entries and measures leases.
+//! - [`time`] timestamps entries and measures how long leases are valid.
 //! - [`consensus`] is the only module that uses openraft.
 //!
 //! The crate does not depend on OpAMP, HTTP or sled.

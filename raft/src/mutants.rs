@@ -15,11 +15,11 @@ pub enum Mutant {
     AckBeforeFlush,
     /// Sessions and leases are accepted under any fence.
     FenceIgnored,
-    /// A restart is sent before its mark is committed.
+    /// A restart is sent before the log has recorded it as sent.
     RestartBeforeMark,
     /// A batch with an unknown outcome is skipped, and sent again after later batches.
     ReportsOutOfOrder,
-    /// The log is purged past the state that the rows on disk represent.
+    /// The log is purged beyond the last entry whose changes are stored on disk.
     PurgeBeyondRows,
     /// A clock that stops during suspend is used as boot time.
     MonotonicTime,
@@ -35,7 +35,7 @@ pub enum Mutant {
     ActsPastLease,
     /// The holder of a named lease considers it valid until it is notified otherwise.
     HolderSure,
-    /// Deliveries sent by a dead node are never finished.
+    /// Deliveries that a dead node has sent never reach a final state.
     DeadUnfinished,
     /// After a restart, a node treats the missing claims of its agents as pending.
     AgentForgotten,
@@ -57,7 +57,7 @@ pub enum Mutant {
     RollbackKeepsSent,
     /// A node that was declared dead keeps the fences of its agents in its next epoch.
     FenceSurvivesEpoch,
-    /// The reports that are held back during a claim stay held after it.
+    /// The reports that are held back during a claim are not released when the claim ends.
     ClaimUnsettled,
 }
 

@@ -1,7 +1,7 @@
 //! Outcomes: the results of applying an entry.
 //!
-//! A committed entry always has an outcome. A rejection is an outcome too, not an error. Variants are only appended,
-//! because outcomes are stored with idempotency keys.
+//! A committed entry always has an outcome. A rejection is an outcome too, not an error. New variants must be added at
+//! the end, because outcomes are stored with idempotency keys.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub enum Outcome {
     Rejected(Rejection),
     /// Items were removed.
     Removed {
-        /// Their number.
+        /// The number of removed items.
         count: u32,
         /// Whether more remain because the limit of the entry was reached.
         more: bool,
@@ -74,7 +74,7 @@ pub enum Outcome {
     Joined {
         /// The id of the node.
         node: NodeId,
-        /// The lineage of the cluster.
+        /// The lineage of the cluster: the random id of its history.
         lineage: u128,
     },
     /// The transfer of leadership was recorded.
@@ -132,7 +132,7 @@ pub enum EnrollmentRefusal {
 /// Why an entry was rejected. Each reason maps to one stable error code of the REST API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
-    /// The fleet already has a lineage.
+    /// The fleet has already been initialized.
     #[error("the fleet already exists")]
     AlreadyFounded,
     /// The epoch is no longer live.
@@ -201,7 +201,7 @@ pub enum Rejection {
         /// Its limit.
         max: u32,
     },
-    /// The proposal is reserved for the system.
+    /// Only nodes may make this proposal, not operators.
     #[error("this proposal is reserved for the system")]
     NotForOperators,
     /// A live node owns the agent's session.
@@ -222,7 +222,7 @@ pub enum Rejection {
     /// A token with this id exists.
     #[error("token {0} already exists")]
     TokenExists(Arc<str>),
-    /// Without this token, no administrator could create another one.
+    /// The token is the admin token that expires last. Revoking it could lock all administrators out.
     #[error("the longest-lived admin token cannot be revoked: first create one that lasts as long")]
     LastAdminToken,
     /// The lease is held, or its lock delay has not passed.
@@ -293,13 +293,13 @@ pub enum Rejection {
         /// The first group that uses it.
         group: Arc<str>,
     },
-    /// The proposer rendered another version, or with other variables, than the group would have.
+    /// The version or the variables that the proposer rendered are no longer current.
     #[error("the version or the variables of group {0} changed at the same time")]
     RenderingOutdated(Arc<str>),
     /// The plan of a rollout has a mistake.
     #[error("{detail}")]
     InvalidPlan {
-        /// The place of the mistake, as a JSON pointer into the request.
+        /// The location of the mistake, as a JSON pointer into the request.
         pointer: Arc<str>,
         /// The rule that it breaks.
         detail: Arc<str>,
@@ -318,7 +318,7 @@ pub enum Rejection {
     /// The version is quarantined in the group.
     #[error("this version is quarantined in group {0}")]
     VersionQuarantined(Arc<str>),
-    /// The rollout may have made offers.
+    /// The rollout cannot be cancelled, because it may already have offered the version to agents.
     #[error("rollout {0} has started: it can be rolled back, not cancelled")]
     RolloutStarted(RolloutId),
     /// An operator paused the rollout.
@@ -327,7 +327,7 @@ pub enum Rejection {
     /// A gate of the rollout has reached its limit.
     #[error("a gate has stopped rollout {0}: resume it or roll it back")]
     GateExceeded(RolloutId),
-    /// The rollout has a default plan.
+    /// The rollout has no stages, because it follows a default plan.
     #[error("rollout {0} has no stages: it advances as agents confirm")]
     RolloutNotStaged(RolloutId),
     /// The connection with another cluster cannot be changed in this way.
@@ -347,7 +347,7 @@ pub enum RegionRejection {
     /// The cluster is already connected in this direction, or the name belongs to another one.
     #[error("{0} is already connected: remove it first")]
     NameTaken(Arc<str>),
-    /// Another cluster would have the name of this one.
+    /// The other cluster has the same name as this cluster.
     #[error("two clusters cannot both be named {0}")]
     SameName(Arc<str>),
     /// This cluster already has another name.
@@ -358,13 +358,13 @@ pub enum RegionRejection {
         /// The name in the request.
         wanted: Arc<str>,
     },
-    /// The other cluster is this one.
+    /// The invitation was created by this cluster itself.
     #[error("the invitation is from this cluster: accept it in the invited one")]
     OwnCluster,
     /// The invitation was not accepted in time.
     #[error("the invitation has expired")]
     InvitationExpired,
-    /// The invitation works only once.
+    /// The invitation has already been accepted.
     #[error("the invitation has already been used")]
     InvitationUsed,
     /// The calling cluster does not control the rollout.

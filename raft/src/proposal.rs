@@ -52,7 +52,7 @@ pub struct Origin {
     pub actor: Arc<str>,
     /// The id of the request that caused it.
     pub request_id: Arc<str>,
-    /// Makes retries safe. Set if an operator's request had or was given a key.
+    /// Makes retries safe. Set if an operator's request has an idempotency key, its own or a generated one.
     pub idempotency: Option<Idempotency>,
 }
 
@@ -68,12 +68,12 @@ pub struct Idempotency {
 /// A change to the fleet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
-    /// Gives the fleet its lineage. Rejected if it already has one.
+    /// Sets the lineage of the fleet, the random id of its history. Rejected if the lineage is already set.
     Initialize {
         /// Chosen at random by the first node.
         lineage: u128,
     },
-    /// Registers a node that starts. It gets a new epoch, and all sessions of its older epochs become void.
+    /// Registers a starting node. It gets a new epoch, and all sessions of its older epochs become void.
     RegisterNode(RegisterNode),
     /// Claims, releases and reports of one node, in order.
     NodeBatch(NodeBatch),
@@ -121,7 +121,7 @@ pub enum Proposal {
         /// The client's address; empty if unknown.
         from: Arc<str>,
         /// The operator's proposal; see [`Proposal::proposer`] for the allowed ones.
-        #[serde(deserialize_with = "wrapped::plain")]
+        #[serde(deserialize_with = "wrapped::deserialize_inner")]
         proposal: Box<Proposal>,
     },
     /// Records how the leader's wall clock relates to fleet time.
@@ -158,7 +158,7 @@ pub enum Proposal {
     },
     /// Advances a rollout. Proposed by the system.
     MoveRollout(MoveRollout),
-    /// Allows agents to be offered a version again on which they failed. Proposed by the system.
+    /// Allows a version to be offered again to agents on which it failed. Proposed by the system.
     ForgetFailures(ForgetFailures),
     /// Offers the quarantined version of a group again.
     LiftQuarantine {
@@ -208,7 +208,7 @@ pub enum Proposal {
     },
     /// Records that an operator takes or reads a snapshot.
     NoteSnapshot(NoteSnapshot),
-    /// Announces a new leader. During a grace period, no node is marked dead.
+    /// Announces a new leader, and starts a grace period during which no node is marked dead.
     LeaderStart {
         /// The length of the grace period in fleet time.
         grace_ms: u64,
@@ -224,14 +224,14 @@ pub enum Proposal {
     DrainNode {
         /// The node.
         node: NodeId,
-        /// The epoch. A node with another epoch is fenced.
+        /// The node's epoch. The proposal is rejected unless this epoch is live.
         epoch: Epoch,
     },
     /// Ends the orderly shutdown of a node.
     LeaveNode {
         /// The node.
         node: NodeId,
-        /// The epoch. A node with another epoch is fenced.
+        /// The node's epoch. The proposal is rejected unless this epoch is live.
         epoch: Epoch,
     },
     /// Acquires a named lease. If the node already holds it, the outcome contains the same fence again.
@@ -240,7 +240,7 @@ pub enum Proposal {
         name: Arc<str>,
         /// The node that acquires it.
         node: NodeId,
-        /// The epoch. A node with another epoch is fenced.
+        /// The node's epoch. The proposal is rejected unless this epoch is live.
         epoch: Epoch,
         /// How much fleet time must pass after the holder fails before another node can acquire the lease.
         lock_delay_ms: u64,
@@ -259,7 +259,7 @@ pub enum Proposal {
         /// The fence.
         fence: Fence,
         /// The proposal. It must belong to [`ProposerKind::System`] and must not be wrapped itself.
-        #[serde(deserialize_with = "wrapped::plain")]
+        #[serde(deserialize_with = "wrapped::deserialize_inner")]
         proposal: Box<Proposal>,
     },
     /// Sets the address and key of a known node.
@@ -272,7 +272,7 @@ pub enum Proposal {
         /// The token.
         token: JoinToken,
     },
-    /// Joins a node with a join token. Repeating it with the same key has no further effect.
+    /// Adds a node that presents a join token. Repeating it with the same key has no further effect.
     RedeemJoinToken {
         /// The hash that identifies the token.
         hash: [u8; 32],
@@ -334,7 +334,7 @@ pub enum Proposal {
         /// Its name.
         name: Arc<str>,
     },
-    /// Signs a browser in or out with the API token of this id. A login link that has ended starts no session.
+    /// Signs a browser in or out with the API token of this id. An expired or used login link starts no session.
     ChangeBrowserSessions(Arc<str>, BrowserChange),
     /// Records that agents fell silent, or are no longer silent. At most [`crate::fleet::limits::OPS_MAX`].
     NoteSilence(Vec<(InstanceUid, SilenceNote)>),
@@ -447,15 +447,15 @@ pub struct SetLabels {
     /// The agent.
     pub agent: InstanceUid,
     /// The complete new set of labels. If a key is repeated, its last value is used. Limits are
-    /// [`crate::fleet::limits::SERVER_LABELS_MAX`] and those next to it.
+    /// [`crate::fleet::limits::SERVER_LABELS_MAX`] and related constants.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }
 
 /// See [`Proposal::Retention`]. The proposer names candidates, and `apply` checks them by fleet time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retention {
-    /// Removes disconnected agents at the end of their retention. If an owner died, the time is counted from this
-    /// entry.
+    /// Removes disconnected agents at the end of their retention. If the node that owned an agent has died, the
+    /// retention period starts with this entry.
     ForgetAgents {
         /// The candidates, at most [`crate::fleet::limits::AGENTS_STEP`].
         agents: Vec<InstanceUid>,

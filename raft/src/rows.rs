@@ -1,4 +1,4 @@
-//! Rows: the persistent form of the fleet.
+//! Rows: the key-value pairs in which the replicated state is stored on disk.
 //!
 //! Keys are ordered bytes, and values are typed records. Implementations of [`crate::consensus::RowStore`] define how
 //! values are encoded and stored.
@@ -169,7 +169,7 @@ pub struct IdempotencyRow {
 }
 
 impl RowKey {
-    /// The kinds of rows that are only on disk, ascending.
+    /// The kinds of rows that are only on disk, ascending: [`Self::BodyPart`] and [`Self::Audit`].
     pub const DISK_ONLY_KINDS: [u8; 2] = [5, 12];
 
     /// Returns `true` if the row is only on disk. It is read and written through the store.

@@ -1,4 +1,4 @@
-//! Fleet time: assigns times to log entries, and measures how long a lease is valid.
+//! Assigns *fleet time*, the replicated monotonic time, to log entries, and measures how long a lease is valid.
 //!
 //! Clocks are arguments, so all functions are deterministic.
 
@@ -12,7 +12,7 @@ pub trait Clock: Send + Sync + 'static {
     fn wall_ms(&self) -> u64;
 }
 
-/// The longest step between two entries. If a leader stalls for longer, fleet time does not catch up.
+/// The maximum increase of fleet time between two entries. If a leader stalls for longer, fleet time does not catch up.
 pub const STEP_MAX_MS: u64 = 2_000;
 
 /// Assigns fleet time to the entries of one leader.
@@ -71,7 +71,7 @@ pub struct LeaseClock {
 }
 
 impl LeaseClock {
-    /// Notes the start of a renewal. Read `boot_ms` immediately before the request is sent.
+    /// Returns the start time of a renewal. Read `boot_ms` immediately before the request is sent.
     pub fn sent(&self, boot_ms: u64) -> RenewalStart {
         RenewalStart(boot_ms)
     }
@@ -118,11 +118,12 @@ mod tests {
         assert!(!clock.is_valid(0), "nothing was granted");
         let sent = clock.sent(1_000);
         clock.answered(sent, 10_000);
+        // The renewal was sent at 1 000 ms. The lease lasts 10 000 ms from then, minus the margin of 10 %.
         assert_eq!(clock.valid_until_ms(), 10_000);
         assert!(clock.is_valid(9_999) && !clock.is_valid(10_000));
-        let (late, later) = (clock.sent(2_000), clock.sent(3_000));
+        let (earlier, later) = (clock.sent(2_000), clock.sent(3_000));
         clock.answered(later, 10_000);
-        clock.answered(late, 10_000);
+        clock.answered(earlier, 10_000);
         assert_eq!(
             clock.valid_until_ms(),
             12_000,
@@ -136,6 +137,7 @@ mod tests {
     fn the_margin_is_rounded_up() {
         let mut clock = LeaseClock::default();
         clock.answered(clock.sent(0), 19);
+        // 10 % of 19 ms is rounded up to a margin of 2 ms.
         assert_eq!(clock.valid_until_ms(), 17);
         clock.answered(clock.sent(5), 1);
         assert_eq!(

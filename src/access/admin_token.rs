@@ -19,10 +19,10 @@ pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// Returns the token to propose at startup, if the file is missing or the fleet does not know its
-/// token. The proposal invalidates the node's previous token.
+/// Returns the token to propose at startup, if the file is missing or the token in it is not stored in the fleet. The
+/// proposal invalidates the node's previous token.
 ///
-/// An unknown token in the file is adopted only at the first start, so a revoked token never
+/// A token that is only in the file is adopted only at the first start, so a revoked token never
 /// becomes valid again.
 ///
 /// # Errors
@@ -91,26 +91,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_start_writes_a_token_that_only_its_owner_reads() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn first_start_writes_a_token_that_only_its_owner_can_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32])
-            .expect("written")
-            .expect("a token to propose");
-        let stored = std::fs::read_to_string(path(dir.path())).expect("readable");
+            .expect("the token file should be written")
+            .expect("there should be a token to propose");
+        let stored =
+            std::fs::read_to_string(path(dir.path())).expect("the token file should be readable");
         assert_eq!(stored, format!("{}\n", text([7; 32])));
         assert_eq!(token.hash, hash(stored.trim_end()));
         let mode = std::fs::metadata(path(dir.path()))
-            .expect("the file exists")
+            .expect("the token file should exist")
             .permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);
     }
 
     #[test]
     fn a_token_that_was_written_but_not_proposed_is_proposed_again() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let fleet = Fleet::default();
-        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32]).expect("written");
-        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32]).expect("written");
+        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32])
+            .expect("the token file should be written");
+        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32])
+            .expect("the token file should be written");
         assert_eq!(first, second);
     }
 }

@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 /// The burst of failures allowed per client, enough for typing errors or misconfigured agents
 /// behind one address.
-const BURST: u64 = 60;
+const BURST_FAILURES: u64 = 60;
 
 /// A client with this many recent failures is suspected of guessing.
-const SUSPECT: u64 = 10;
+const SUSPECT_FAILURES: u64 = 10;
 
 /// The interval after which one of a client's failures expires.
 const EXPIRY_MS: u64 = 1_000;
@@ -27,7 +27,7 @@ pub struct FailedAttempts {
 #[derive(Debug, Default)]
 struct AttemptTable {
     /// The time at which all failures of a client will have expired.
-    clear_ms: BTreeMap<IpAddr, u64>,
+    all_expired_ms: BTreeMap<IpAddr, u64>,
     /// The same entries, ordered by that time.
     by_expiry: BTreeSet<(u64, IpAddr)>,
 }
@@ -44,46 +44,50 @@ impl FailedAttempts {
     ///
     /// # Errors
     /// Returns the time to wait if the client has failed too often. The response should then carry
-    /// that time instead of the reason.
-    pub fn failed(&self, client: IpAddr, now_ms: u64) -> Result<(), TooManyAttempts> {
-        let client = network(client);
+    /// that time instead of the reason for the failure.
+    pub fn record_failure(&self, client: IpAddr, now_ms: u64) -> Result<(), TooManyAttempts> {
+        let client = client_network(client);
         let mut table = self.table.lock();
-        let clear_ms = table.clear_ms.get(&client).copied().unwrap_or(0);
-        let next_ms = clear_ms.max(now_ms) + EXPIRY_MS;
-        let excess_ms = next_ms.saturating_sub(now_ms + BURST * EXPIRY_MS);
+        let all_expired_ms = table.all_expired_ms.get(&client).copied().unwrap_or(0);
+        let next_ms = all_expired_ms.max(now_ms) + EXPIRY_MS;
+        let excess_ms = next_ms.saturating_sub(now_ms + BURST_FAILURES * EXPIRY_MS);
         if excess_ms > 0 {
             return Err(TooManyAttempts {
                 retry_after_seconds: excess_ms.div_ceil(1_000).max(1),
             });
         }
-        table.put(client, clear_ms, next_ms);
+        table.put(client, all_expired_ms, next_ms);
         Ok(())
     }
 
     /// Returns whether a client has failed several times recently.
     pub fn is_suspect(&self, client: IpAddr, now_ms: u64) -> bool {
         let table = self.table.lock();
-        let clear_ms = table.clear_ms.get(&network(client)).copied().unwrap_or(0);
-        clear_ms >= now_ms + SUSPECT * EXPIRY_MS
+        let all_expired_ms = table
+            .all_expired_ms
+            .get(&client_network(client))
+            .copied()
+            .unwrap_or(0);
+        all_expired_ms >= now_ms + SUSPECT_FAILURES * EXPIRY_MS
     }
 }
 
 impl AttemptTable {
     fn put(&mut self, client: IpAddr, old_ms: u64, new_ms: u64) {
-        if self.clear_ms.insert(client, new_ms).is_some() {
+        if self.all_expired_ms.insert(client, new_ms).is_some() {
             self.by_expiry.remove(&(old_ms, client));
         }
         self.by_expiry.insert((new_ms, client));
-        if self.clear_ms.len() > CLIENTS_MAX
+        if self.all_expired_ms.len() > CLIENTS_MAX
             && let Some((_, first)) = self.by_expiry.pop_first()
         {
-            self.clear_ms.remove(&first);
+            self.all_expired_ms.remove(&first);
         }
     }
 }
 
 /// Reduces an IPv6 address to its /64 prefix, because a client can choose the rest freely.
-fn network(address: IpAddr) -> IpAddr {
+fn client_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => {
@@ -103,12 +107,12 @@ mod tests {
     fn only_the_failing_client_is_rate_limited() {
         let attempts = FailedAttempts::default();
         let guesser = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        for n in 0..BURST {
-            assert_eq!(attempts.is_suspect(guesser, 5_000), n >= SUSPECT);
-            assert_eq!(attempts.failed(guesser, 5_000), Ok(()));
+        for n in 0..BURST_FAILURES {
+            assert_eq!(attempts.is_suspect(guesser, 5_000), n >= SUSPECT_FAILURES);
+            assert_eq!(attempts.record_failure(guesser, 5_000), Ok(()));
         }
         assert!(!attempts.is_suspect(guesser, 65_000));
-        let wait = attempts.failed(guesser, 5_000);
+        let wait = attempts.record_failure(guesser, 5_000);
         assert_eq!(
             wait,
             Err(TooManyAttempts {
@@ -116,22 +120,26 @@ mod tests {
             })
         );
         assert_eq!(
-            attempts.failed(Ipv4Addr::new(10, 0, 0, 1).into(), 5_000),
+            attempts.record_failure(Ipv4Addr::new(10, 0, 0, 1).into(), 5_000),
             Ok(())
         );
-        assert_eq!(attempts.failed(guesser, 6_000), Ok(()));
-        assert!(attempts.failed(guesser, 6_000).is_err());
+        assert_eq!(attempts.record_failure(guesser, 6_000), Ok(()));
+        assert!(attempts.record_failure(guesser, 6_000).is_err());
     }
 
     #[test]
     fn ipv6_addresses_with_the_same_prefix_share_a_limit() {
         let attempts = FailedAttempts::default();
         let address = |n: u128| IpAddr::V6(Ipv6Addr::from_bits(0x2001 << 112 | n));
-        for n in 0..BURST {
-            assert_eq!(attempts.failed(address(u128::from(n)), 0), Ok(()));
+        for n in 0..BURST_FAILURES {
+            assert_eq!(attempts.record_failure(address(u128::from(n)), 0), Ok(()));
         }
-        assert!(attempts.failed(address(u128::from(BURST)), 0).is_err());
-        assert_eq!(attempts.failed(address(1 << 64), 0), Ok(()));
+        assert!(
+            attempts
+                .record_failure(address(u128::from(BURST_FAILURES)), 0)
+                .is_err()
+        );
+        assert_eq!(attempts.record_failure(address(1 << 64), 0), Ok(()));
     }
 
     #[test]
@@ -139,13 +147,13 @@ mod tests {
         let attempts = FailedAttempts::default();
         for n in 0..40_000_u32 {
             assert_eq!(
-                attempts.failed(Ipv4Addr::from_bits(n).into(), u64::from(n)),
+                attempts.record_failure(Ipv4Addr::from_bits(n).into(), u64::from(n)),
                 Ok(())
             );
         }
         let table = attempts.table.lock();
         assert_eq!(
-            (table.clear_ms.len(), table.by_expiry.len()),
+            (table.all_expired_ms.len(), table.by_expiry.len()),
             (CLIENTS_MAX, CLIENTS_MAX)
         );
     }

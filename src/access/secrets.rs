@@ -26,7 +26,7 @@ pub fn equal(left: &[u8; 32], right: &[u8; 32]) -> bool {
     let difference = left
         .iter()
         .zip(right)
-        .fold(0, |seen, (left, right)| seen | (left ^ right));
+        .fold(0, |bits, (left, right)| bits | (left ^ right));
     std::hint::black_box(difference) == 0
 }
 

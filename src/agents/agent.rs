@@ -20,13 +20,13 @@ use super::ownership::Ownership;
 use super::recorder::LastReported;
 use super::wake::SocketWakeup;
 
-/// An agent that is served here.
+/// An agent that this node serves.
 #[derive(Debug)]
 pub struct Agent {
     /// The agent's instance UID.
     pub uid: InstanceUid,
-    /// Serializes exchanges, so that overlapping copies of a poll are answered in turn (C-049).
-    pub turn: tokio::sync::Mutex<()>,
+    /// Serializes exchanges, so that overlapping copies of a poll are answered one after the other (C-049).
+    pub message_lock: tokio::sync::Mutex<()>,
     state: Mutex<ConnectionState>,
 }
 
@@ -50,14 +50,14 @@ pub struct ConnectionState {
     /// The agent's latest address.
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.
-    pub latest: Option<Arc<Description>>,
+    pub pending_description: Option<Arc<Description>>,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub record_is_foreign: bool,
     /// The agent's latest transport.
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
     pub conflict: Option<Box<UidConflict>>,
-    /// Boot time of the last sign of life.
+    /// Boot time at which the agent was last known to be alive.
     pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
     pub alive_ms: u64,
@@ -67,10 +67,10 @@ pub struct ConnectionState {
     pub last_connection: ConnectionKey,
     /// The intervals between recent messages.
     pub intervals: Intervals,
-    /// Whether heartbeats are expected: the agent announces them, polls, or has sent two.
-    pub heartbeats: bool,
+    /// Whether heartbeats are expected: the agent announces them, polls, or has already sent two heartbeats.
+    pub expects_heartbeats: bool,
     /// The number of heartbeats received on this connection.
-    pub empty_messages: u8,
+    pub heartbeat_count: u8,
     /// The budget reserved for an outstanding full state request.
     pub full_state_reserved: ReservedKib,
     /// The reports last recorded in history.
@@ -101,7 +101,7 @@ impl Agent {
     pub fn new(uid: InstanceUid, stored: &StoredState, transport: Transport) -> Self {
         Self {
             uid,
-            turn: tokio::sync::Mutex::new(()),
+            message_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(ConnectionState {
                 session: Session::new(uid, stored),
                 holder: Holder::default(),
@@ -111,7 +111,7 @@ impl Agent {
                 offered: None,
                 token: None,
                 client: None,
-                latest: None,
+                pending_description: None,
                 record_is_foreign: false,
                 transport,
                 conflict: None,
@@ -120,8 +120,8 @@ impl Agent {
                 seen_wall_ms: 0,
                 last_connection: POLLS,
                 intervals: Intervals::default(),
-                heartbeats: false,
-                empty_messages: 0,
+                expects_heartbeats: false,
+                heartbeat_count: 0,
                 full_state_reserved: ReservedKib::default(),
                 last_reported: LastReported::default(),
             }),
@@ -139,7 +139,7 @@ impl Agent {
         f(&mut state)
     }
 
-    /// Tells the socket's task that this agent may have something to write.
+    /// Wakes the socket's task, because there may be a message to send to this agent.
     pub fn wake(&self) {
         if let Some(socket) = &self.lock().socket {
             socket.push(self.uid);
@@ -199,9 +199,11 @@ impl Agent {
     /// Takes the next server-initiated message for the socket `connection`.
     pub fn next_push(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
         let mut state = self.state.lock();
-        let is_linked = state.ownership.uses(connection);
+        let uses_connection = state.ownership.uses(connection);
         let is_owned = state.ownership.is_owned();
         state.session.set_owned(is_owned);
-        is_linked.then(|| state.session.next_push(now_ms)).flatten()
+        uses_connection
+            .then(|| state.session.next_push(now_ms))
+            .flatten()
     }
 }

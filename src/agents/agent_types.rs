@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The maximum number of label values. Each costs one histogram, and a fleet runs only a few distributions.
+/// The maximum number of label values. Each costs one histogram, and a fleet runs only a few collector distributions.
 const LABELS_MAX: usize = 20;
 
 /// The label for an empty type and for types beyond the limit.

@@ -1,4 +1,4 @@
-//! Writes the bodies that agents report to files.
+//! Stores *bodies* in files. A body is a large report of an agent, such as its effective configuration or health tree.
 //!
 //! A background thread does the writing, and unwritten bodies are served from memory. If the
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
@@ -25,10 +25,10 @@ use crate::telemetry::names;
 
 /// The capacity of the job queue. A first report has three bodies, and thousands of agents may
 /// connect at once.
-const WAITING_MAX: usize = 16_384;
+const JOBS_MAX: usize = 16_384;
 
 /// The backlog size above which callers write bodies themselves.
-const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
+const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The reported bodies of the agents of this node.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ enum BodyJob {
 struct BodyWriter {
     files: Bodies,
     disk: Disk,
-    waiting: Mutex<Backlog>,
+    backlog: Mutex<Backlog>,
     tracker: Mutex<BodyTracker>,
 }
 
@@ -72,14 +72,14 @@ impl ReportedBodies {
         let inner = Arc::new(BodyWriter {
             files,
             disk,
-            waiting: Mutex::default(),
+            backlog: Mutex::default(),
             tracker: Mutex::default(),
         });
-        let (jobs, receiver) = sync_channel(WAITING_MAX);
+        let (jobs, receiver) = sync_channel(JOBS_MAX);
         let writer = inner.clone();
         std::thread::Builder::new()
             .name("bodies".to_owned())
-            .spawn(move || drive(&writer, &receiver))?;
+            .spawn(move || run_jobs(&writer, &receiver))?;
         Ok(Self { inner, jobs })
     }
 
@@ -104,22 +104,22 @@ impl ReportedBodies {
 
     fn write(&self, hash: BodyHash, body: Bytes) {
         {
-            let mut waiting = self.inner.waiting.lock();
-            if waiting.bodies.contains_key(&hash) {
+            let mut backlog = self.inner.backlog.lock();
+            if backlog.bodies.contains_key(&hash) {
                 return;
             }
-            if waiting.bytes + body.len() > WAITING_BYTES_MAX {
-                drop(waiting);
+            if backlog.bytes + body.len() > BACKLOG_BYTES_MAX {
+                drop(backlog);
                 self.inner.write_inline(&body);
                 return;
             }
-            waiting.bytes += body.len();
-            waiting.bodies.insert(hash, body);
+            backlog.bytes += body.len();
+            backlog.bodies.insert(hash, body);
         }
         match self.jobs.try_send(BodyJob::Write(hash)) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                self.inner.write_waiting(hash);
+                self.inner.write_from_backlog(hash);
             }
         }
     }
@@ -145,7 +145,7 @@ impl ReportedBodies {
     /// # Errors
     /// Fails when the file cannot be read or is damaged.
     pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
-        if let Some(body) = self.inner.waiting.lock().bodies.get(&hash) {
+        if let Some(body) = self.inner.backlog.lock().bodies.get(&hash) {
             return Ok(Some(body.to_vec()));
         }
         self.inner.files.get(hash)
@@ -153,13 +153,13 @@ impl ReportedBodies {
 }
 
 impl BodyWriter {
-    fn write_waiting(&self, hash: BodyHash) {
-        let body = self.waiting.lock().bodies.get(&hash).cloned();
+    fn write_from_backlog(&self, hash: BodyHash) {
+        let body = self.backlog.lock().bodies.get(&hash).cloned();
         let Some(body) = body else { return };
         self.write(&body);
-        let mut waiting = self.waiting.lock();
-        if waiting.bodies.remove(&hash).is_some() {
-            waiting.bytes -= body.len();
+        let mut backlog = self.backlog.lock();
+        if backlog.bodies.remove(&hash).is_some() {
+            backlog.bytes -= body.len();
         }
     }
 
@@ -201,10 +201,10 @@ impl BodyWriter {
     }
 }
 
-fn drive(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
+fn run_jobs(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
     while let Ok(job) = jobs.recv() {
         match job {
-            BodyJob::Write(hash) => inner.write_waiting(hash),
+            BodyJob::Write(hash) => inner.write_from_backlog(hash),
             BodyJob::Remove(hash) => inner.remove(hash),
         }
     }
@@ -221,10 +221,13 @@ mod tests {
     use super::*;
 
     fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
-        let dir = tempfile::tempdir().expect("a directory");
-        let files = Bodies::open(dir.path()).expect("opens");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let files = Bodies::open(dir.path()).expect("the body store should open");
         let disk = Disk::new(dir.path(), watermark);
-        (dir, ReportedBodies::start_on(files, disk).expect("starts"))
+        (
+            dir,
+            ReportedBodies::start_on(files, disk).expect("the writer should start"),
+        )
     }
 
     /// Waits for the writer to finish and returns the sizes of all files.
@@ -235,11 +238,13 @@ mod tests {
     ) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
-            let shards = std::fs::read_dir(dir.path()).expect("readable").flatten();
+            let shards = std::fs::read_dir(dir.path())
+                .expect("reading should succeed")
+                .flatten();
             let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
             let sizes = shards.flatten().flatten().map(|file| file.metadata());
             found = sizes.flatten().map(|metadata| metadata.len()).collect();
-            if bodies.inner.waiting.lock().bodies.is_empty() && found.len() == files {
+            if bodies.inner.backlog.lock().bodies.is_empty() && found.len() == files {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -258,24 +263,30 @@ mod tests {
             bodies.put(&agent, BodyKind::Effective, body.into())
         };
         let accepted: Vec<_> = (0..100).map_while(report).collect();
+        // The rate limit allows 16 MiB per minute, and only the newest two bodies are kept.
         assert_eq!(accepted.len(), 16);
-        let newest = accepted.last().expect("a body was accepted");
+        let newest = accepted.last().expect("a body should be accepted");
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
-        assert!(bodies.get(*newest).expect("readable").is_some());
+        assert!(
+            bodies
+                .get(*newest)
+                .expect("reading should succeed")
+                .is_some()
+        );
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
-        let other = bodies.put(&other, BodyKind::Health, Bytes::from_static(b"well"));
-        assert!(other.is_some(), "other agents are not held up");
+        let other = bodies.put(&other, BodyKind::Health, Bytes::from_static(b"fine"));
+        assert!(other.is_some(), "the limit should not affect other agents");
     }
 
     #[tokio::test]
     async fn remaining_disk_space_is_reserved_for_the_log() {
         let free = Disk::new(&std::env::temp_dir(), None).state();
-        let free = free.expect("the disk state is readable").free_bytes;
+        let free = free.expect("the disk state should be readable").free_bytes;
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
-        let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"well"));
+        let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"fine"));
         assert_eq!(wait_for_files(&dir, &bodies, 0).await, [0_u64; 0]);
-        let hash = hash.expect("within the rate");
-        assert_eq!(bodies.get(hash).expect("readable"), None);
+        let hash = hash.expect("the body should be within the rate limit");
+        assert_eq!(bodies.get(hash).expect("reading should succeed"), None);
     }
 }

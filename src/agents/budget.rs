@@ -9,7 +9,7 @@ pub struct TokenBucket {
     per_second: i64,
     /// The balance in thousandths of a token, to avoid rounding away small refills.
     balance_milli: i64,
-    at_ms: u64,
+    refilled_at_ms: u64,
 }
 
 impl TokenBucket {
@@ -19,7 +19,7 @@ impl TokenBucket {
         Self {
             per_second,
             balance_milli: per_second * 1000,
-            at_ms: now_ms,
+            refilled_at_ms: now_ms,
         }
     }
 
@@ -34,8 +34,8 @@ impl TokenBucket {
 
     /// Refills the bucket and returns whether `count` tokens are available.
     pub fn has(&mut self, count: u32, now_ms: u64) -> bool {
-        let passed_ms = now_ms.saturating_sub(self.at_ms);
-        self.at_ms = self.at_ms.max(now_ms);
+        let passed_ms = now_ms.saturating_sub(self.refilled_at_ms);
+        self.refilled_at_ms = self.refilled_at_ms.max(now_ms);
         let passed_ms = i64::try_from(passed_ms).unwrap_or(i64::MAX);
         self.balance_milli = self
             .balance_milli
@@ -47,18 +47,18 @@ impl TokenBucket {
     /// Takes up to `count` tokens without going into debt.
     pub fn spend(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
-        let left = self.balance_milli.saturating_sub(i64::from(count) * 1000);
-        self.balance_milli = left.max(self.balance_milli.min(0));
+        let remaining = self.balance_milli.saturating_sub(i64::from(count) * 1000);
+        self.balance_milli = remaining.max(self.balance_milli.min(0));
     }
 
     /// Takes `count` tokens, going into debt if necessary.
     pub fn overdraw(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
-        let left = self.balance_milli.saturating_sub(i64::from(count) * 1000);
-        self.balance_milli = left.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
+        let remaining = self.balance_milli.saturating_sub(i64::from(count) * 1000);
+        self.balance_milli = remaining.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
     }
 
-    /// Returns `count` unused tokens to the bucket.
+    /// Puts `count` unused tokens back into the bucket.
     pub fn refund(&mut self, count: u32) {
         self.balance_milli = self
             .balance_milli
@@ -83,10 +83,12 @@ mod tests {
     fn debt_is_bounded_and_repaid_first() {
         let mut budget = TokenBucket::new(10, 0);
         budget.overdraw(30, 0);
+        // The debt of 20 tokens is repaid after two seconds.
         assert!(!budget.take(1, 2_000) && budget.take(1, 2_100));
         budget.refund(1_000);
         assert!(budget.take(10, 2_100) && !budget.take(1, 2_100));
         budget.overdraw(1_000_000, 2_100);
+        // The debt is capped at 60 seconds' worth of tokens, and refilling 10 tokens takes one more second.
         assert!(!budget.take(10, 60_000) && budget.take(10, 63_100));
     }
 }

@@ -1,4 +1,4 @@
-//! Makes room for new agents at `agents.max` and `agents.max_per_token`, and warns before these limits are reached.
+//! Evicts disconnected agents when `agents.max` or `agents.max_per_token` is reached, and warns before that happens.
 //!
 //! Each new agent beyond a limit replaces the agent that has been disconnected longest, skipping agents that an
 //! operator has labeled. Without eviction, the records of deleted pods and jobs would lock live agents out until
@@ -27,7 +27,7 @@ const RECORDS_PER_YIELD: usize = 1_024;
 const PAUSE_FACTOR: u64 = 9;
 
 /// The number of candidates tried per new agent. Another node may evict the same candidate first.
-const ATTEMPTS: usize = 8;
+const EVICTION_ATTEMPTS: usize = 8;
 
 /// How long the agents of a node that shut down keep their records, while they reconnect to another node.
 const DRAINED_KEPT_MS: u64 = 120_000;
@@ -36,7 +36,7 @@ const DRAINED_KEPT_MS: u64 = 120_000;
 const WARNING_INTERVAL_MS: u64 = 3_600_000;
 
 /// How long a refusal degrades the node's health. A refused agent tries again within a minute.
-const REFUSAL_COUNTS_MS: u64 = 120_000;
+const DEGRADED_AFTER_REFUSAL_MS: u64 = 120_000;
 
 /// Candidates for removal, and the times of warnings. All times are boot time.
 #[derive(Debug, Default)]
@@ -56,10 +56,13 @@ struct EvictionCandidates {
 }
 
 /// Evicts one disconnected agent, enrolled with `token` if that is set. Returns `false` if none can be removed.
-pub(super) async fn make_room(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
-    for _ in 0..ATTEMPTS {
+pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
+    for _ in 0..EVICTION_ATTEMPTS {
         let Some(uid) = next_candidate(server, token).await else {
-            let until_ms = server.clock.boot_ms().saturating_add(REFUSAL_COUNTS_MS);
+            let until_ms = server
+                .clock
+                .boot_ms()
+                .saturating_add(DEGRADED_AFTER_REFUSAL_MS);
             server
                 .capacity
                 .full_until_ms
@@ -123,9 +126,11 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     candidates.oldest.pop_first().map(|(_, uid)| uid)
 }
 
-/// Returns the fleet time at which an agent disconnected, or `None` if it must stay or has another token.
+/// Returns the fleet time at which an agent disconnected, or `None` if it must not be evicted or is not enrolled with
+/// `token`.
 ///
-/// The agents of a failed node stay until retention marks them as disconnected, because they are about to return.
+/// The agents of a failed node are not evicted until retention marks them as disconnected, because they are likely to
+/// reconnect.
 fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
     let record = fleet.agent_record(uid)?;
     let released = record.released?;
@@ -147,10 +152,10 @@ pub fn is_full(server: &AgentServer) -> bool {
     server.clock.boot_ms() < server.capacity.full_until_ms.load(Ordering::Relaxed)
 }
 
-/// Describes the use of `agents.max` if it is 90 % or more.
-pub fn nearly_full(server: &AgentServer) -> Option<String> {
-    let known = server.consensus.view().fleet.agent_records_len();
-    usage(known as u64, server.proposer.agents_max, "agents.max")
+/// Returns a warning if the number of agents has reached 90 % of `agents.max`.
+pub fn nearly_full_warning(server: &AgentServer) -> Option<String> {
+    let count = server.consensus.view().fleet.agent_records_len();
+    usage_warning(count as u64, server.proposer.agents_max, "agents.max")
 }
 
 /// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
@@ -162,7 +167,7 @@ pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone)
             .is_ok()
     };
-    if let Some(text) = nearly_full(server)
+    if let Some(text) = nearly_full_warning(server)
         && is_due(&server.capacity.next_warning_ms)
     {
         tracing::warn!("{text}");
@@ -173,7 +178,7 @@ pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
             .fleet
             .enrollment(uid)
             .map(|enrollment| &enrollment.token)
-        && let Some(text) = usage(
+        && let Some(text) = usage_warning(
             view.fleet.present_len(token).into(),
             max,
             "agents.max_per_token",
@@ -184,8 +189,8 @@ pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
     }
 }
 
-fn usage(known: u64, max: u32, key: &str) -> Option<String> {
-    (known * 10 >= u64::from(max) * 9).then(|| {
-        format!("{known} of {max} agents are known ({key}); at the limit, new agents replace disconnected ones")
+fn usage_warning(count: u64, max: u32, key: &str) -> Option<String> {
+    (count * 10 >= u64::from(max) * 9).then(|| {
+        format!("{count} of {max} agents are known ({key}); at the limit, new agents replace disconnected ones")
     })
 }

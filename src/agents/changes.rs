@@ -1,4 +1,5 @@
-//! Collects the effects of `apply` into sets and wakes the tasks that handle them.
+//! Collects *effects*, the notices of what each applied log entry changed, into sets, and wakes the tasks that handle
+//! them.
 //!
 //! The sets are only hints. Each task reads the current fleet, so merged, repeated or reordered
 //! effects are harmless.
@@ -46,7 +47,7 @@ impl AgentSet {
     }
 }
 
-/// Sessions that were taken from a node: at most one per agent and fence.
+/// The sessions that this node has lost, each identified by its agent and fence.
 pub type MovedSessions = BTreeSet<(InstanceUid, Fence)>;
 
 /// Failed versions that may be offered to an agent again.
@@ -72,7 +73,7 @@ struct ChangeSets {
     deliveries: AgentSet,
     dispatches: bool,
     moved: MovedSessions,
-    forgotten: ClearedFailures,
+    cleared_failures: ClearedFailures,
 }
 
 impl Changes {
@@ -107,9 +108,9 @@ impl Changes {
         }
     }
 
-    /// Takes the failures that were cleared. Their agents are also in the set of [`Self::next_desired`].
+    /// Takes the failures that were cleared. [`Self::next_desired`] also returns the agents concerned.
     pub fn take_cleared_failures(&self) -> ClearedFailures {
-        std::mem::take(&mut self.state.lock().forgotten)
+        std::mem::take(&mut self.state.lock().cleared_failures)
     }
 
     /// Waits until a rollout may have progressed.
@@ -148,7 +149,7 @@ impl Changes {
         self.tokens.notified().await;
     }
 
-    /// Like [`Self::next_tokens`], for the duty that deletes expired tokens.
+    /// Like [`Self::next_tokens`], for the background task that deletes expired tokens.
     pub async fn next_token_sweep(&self) {
         self.token_sweep.notified().await;
     }
@@ -205,7 +206,7 @@ impl Changes {
                 (false, true)
             }
             Effect::FailureForgotten { uid, hash } => {
-                state.forgotten.insert((*uid, *hash));
+                state.cleared_failures.insert((*uid, *hash));
                 state.desired.add(*uid);
                 (true, false)
             }
@@ -294,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_named_agents_become_all() {
+    fn a_set_with_too_many_agents_turns_into_all_agents() {
         let mut agents = AgentSet::default();
         for n in 0..=NAMED_AGENTS_MAX {
             agents.add(InstanceUid::from_u128(n as u128 + 1));

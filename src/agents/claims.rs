@@ -1,9 +1,10 @@
-//! Proposes claims, and turns changes of sessions in the log into events for [`super::ownership`].
+//! Proposes *claims*, by which this node takes ownership of an agent, and turns changes of sessions in the log into
+//! events for [`super::ownership`].
 //!
-//! A claim is a compare-and-set on the last known fence. Between two nodes, the later live
-//! connection wins: after a conflict, a node pings its socket before it retries. A node that loses
-//! a session stops serving the agent but leaves the socket open, because further traffic on it reveals
-//! two agents with the same uid.
+//! A claim is a compare-and-set on the session's *fence*, a number that grows with each new owner. If two nodes claim
+//! an agent, the later connection wins, provided that it is still alive: after a conflict, a node pings its socket
+//! before it retries. A node that loses a session stops serving the agent but leaves the socket open, because further
+//! traffic on it reveals two agents with the same uid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,7 +68,7 @@ pub async fn ensure_owned(
     first_report: Option<Box<AgentUpdate>>,
 ) -> ClaimStatus {
     if !lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
-        return status(agent);
+        return claim_status(agent);
     }
     let claim = Claim {
         transport: source.transport(),
@@ -76,7 +77,7 @@ pub async fn ensure_owned(
     };
     let claim = server
         .tasks
-        .spawn(run(server.clone(), agent.clone(), claim));
+        .spawn(run_claim(server.clone(), agent.clone(), claim));
     match tokio::time::timeout(CLAIM_WAIT, claim).await {
         Ok(Ok(status)) => status,
         Ok(Err(panicked)) => {
@@ -91,7 +92,7 @@ pub async fn ensure_owned(
 }
 
 /// Claims the session in the background.
-pub(super) fn claim_soon(server: &Arc<AgentServer>, agent: &Arc<Agent>) {
+pub(super) fn claim_in_background(server: &Arc<AgentServer>, agent: &Arc<Agent>) {
     if lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
         server.tasks.spawn(reclaim(server.clone(), agent.clone()));
     }
@@ -102,14 +103,14 @@ fn lock_and_apply(server: &AgentServer, agent: &Agent, event: OwnershipEvent) ->
     transitions::apply(server, agent.uid, &mut agent.lock(), event)
 }
 
-fn status(agent: &Agent) -> ClaimStatus {
+fn claim_status(agent: &Agent) -> ClaimStatus {
     agent
         .fence()
         .map_or(ClaimStatus::Pending, ClaimStatus::Owned)
 }
 
-/// Returns the session that a claim must expect. The outer `None` means that the agent is new
-/// and the cluster is full.
+/// Returns the session that a claim must expect. `Some(None)` means that the agent has no session, and `None` that it
+/// is new and the cluster is full.
 fn expected_session(server: &AgentServer, uid: InstanceUid) -> Option<Option<Session>> {
     let view = server.consensus.view();
     match view.fleet.agent_record(uid) {
@@ -127,16 +128,16 @@ async fn reclaim(server: Arc<AgentServer>, agent: Arc<Agent>) {
         takes_over: true,
         first: None,
     };
-    run(server, agent, claim).await;
+    run_claim(server, agent, claim).await;
 }
 
 /// Claims the session until it is granted or refused, or the connection is gone.
-async fn run(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> ClaimStatus {
+async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> ClaimStatus {
     let (server, agent) = (&*server, &*agent);
     let uid = agent.uid;
     let mut expected = expected_session(server, uid);
     for _ in 0..CLAIM_TRIES {
-        if expected.is_none() && Box::pin(capacity::make_room(server, None)).await {
+        if expected.is_none() && Box::pin(capacity::evict_one(server, None)).await {
             expected = Some(None);
         }
         let Some(recorded) = expected else {
@@ -159,7 +160,7 @@ async fn run(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> Claim
                 if let Some(owner) = owner {
                     let now_ms = server.clock.boot_ms();
                     server.takeovers.record(uid, owner.node, now_ms);
-                    agent.with(|state| state.holder.taken_from_elsewhere(now_ms));
+                    agent.with(|state| state.holder.record_remote_takeover(now_ms));
                 }
                 let reported = claim.first.is_some();
                 let grant = Grant {
@@ -169,7 +170,7 @@ async fn run(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) -> Claim
                 };
                 if accept_grant(server, agent, grant) {
                     transitions::drop_if_idle(server, uid);
-                    return status(agent);
+                    return claim_status(agent);
                 }
                 expected = expected_session(server, uid);
             }
@@ -231,7 +232,7 @@ async fn answers_ping(server: &AgentServer, agent: &Agent) -> bool {
 /// Ends the claim with a grant. Returns `false` if the grant is obsolete and the claim must be repeated.
 fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
     let uid = agent.uid;
-    // The fleet is read under the lock, so that a later end of this session finds the agent owned.
+    // The fleet is read under the lock, so that the grant is applied before any event that ends this session.
     let mut state = agent.lock();
     let event = if server.recorded_fence(uid) == Some(grant.fence) {
         OwnershipEvent::Granted(grant)
@@ -244,7 +245,7 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
     true
 }
 
-/// Returns how another node came to own the agent, or `None` if no other node owns it.
+/// Returns the kind of takeover by which another node acquired the agent, or `None` if no other node owns it.
 fn takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> Option<Takeover> {
     let owner = server.owned_elsewhere(uid)?.node;
     let now_ms = server.clock.boot_ms();

@@ -40,7 +40,7 @@ const AGENTS_PER_SOCKET_MAX: usize = 4096;
 const POLICY_VIOLATION: u16 = 1008;
 
 /// The range of the jitter, in seconds, added to the one-second retry delay of an unanswered poll.
-const POLL_LATER_SPREAD: u64 = 4;
+const POLL_RETRY_JITTER_SECONDS: u64 = 4;
 
 /// The agent server's interface to the transports.
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ impl AgentHandler for AgentEndpoint {
         }
         rejected(RejectReason::Auth);
         let now_ms = self.server.clock.boot_ms();
-        match self.server.attempts.failed(client, now_ms) {
+        match self.server.attempts.record_failure(client, now_ms) {
             Ok(()) => Err(AuthFailure::Unknown),
             Err(too_many) => Err(AuthFailure::TooMany(too_many.retry_after_seconds)),
         }
@@ -105,8 +105,8 @@ impl AgentHandler for AgentEndpoint {
                 token: peer.token,
             },
             wake,
-            carried: BTreeMap::new(),
-            unwritten: Vec::new(),
+            agents: BTreeMap::new(),
+            pending_receipts: Vec::new(),
             must_prompt: false,
         }
     }
@@ -122,22 +122,24 @@ impl AgentHandler for AgentEndpoint {
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
         let started = SystemClock.micros();
         let incoming = frame::decode_http(body.clone());
-        let mut is_owner_silent = false;
+        let mut is_owner_unresponsive = false;
         if let Ok(incoming) = &incoming {
             match forward::try_forward(&self.server, &peer, incoming.uid, &body).await {
                 ForwardResult::Local => {}
-                ForwardResult::Unanswered => is_owner_silent = true,
+                ForwardResult::Unanswered => is_owner_unresponsive = true,
                 ForwardResult::Answered(bytes) => return Ok(forwarded(bytes)),
                 ForwardResult::RetryLater => return Err(retry_later(&self.server)),
             }
         }
         // Keep the body across the await only if the poll may still have to be forwarded.
-        let unserved = incoming.as_ref().ok().map(|incoming| incoming.uid);
-        let unserved = unserved.filter(|uid| !forward::is_owned_here(&self.server, *uid));
-        let unserved = unserved.map(|uid| (uid, body.clone()));
+        let forwardable = incoming.as_ref().ok().map(|incoming| incoming.uid);
+        let forwardable = forwardable.filter(|uid| !forward::is_owned_here(&self.server, *uid));
+        let forwardable = forwardable.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
-            channel: Channel::Polling { is_owner_silent },
+            channel: Channel::Polling {
+                is_owner_unresponsive,
+            },
             client: Some(peer.client),
             token: peer.token.clone(),
         };
@@ -145,7 +147,7 @@ impl AgentHandler for AgentEndpoint {
         let reply = exchange::handle(&self.server, &source, None, incoming);
         let (reply, _) = reply.resolve().await;
         if reply.not_processed {
-            let Some((uid, body)) = unserved else {
+            let Some((uid, body)) = forwardable else {
                 return Err(retry_later(&self.server));
             };
             return match forward::forward_to_winner(&self.server, &peer, uid, &body).await {
@@ -155,7 +157,7 @@ impl AgentHandler for AgentEndpoint {
         }
         // If the reply is lost, the agent repeats its message and gets the offer again.
         if let Some(written) = reply.written {
-            outgoing::written(&self.server, written);
+            outgoing::record_written(&self.server, written);
         }
         exchange::record_latency(started);
         Ok(MessageReply {
@@ -165,7 +167,7 @@ impl AgentHandler for AgentEndpoint {
     }
 }
 
-/// Wraps the reply of the session's owner.
+/// Wraps the reply to a poll that was forwarded to the node that owns the session.
 fn forwarded(bytes: Bytes) -> MessageReply {
     MessageReply {
         bytes,
@@ -175,7 +177,7 @@ fn forwarded(bytes: Bytes) -> MessageReply {
 
 /// Asks the agent to retry a message that was not processed.
 fn retry_later(server: &AgentServer) -> RetryAfter {
-    RetryAfter(1 + server.entropy.number() % POLL_LATER_SPREAD)
+    RetryAfter(1 + server.entropy.number() % POLL_RETRY_JITTER_SECONDS)
 }
 
 /// One WebSocket and the agents that use it.
@@ -184,19 +186,19 @@ pub struct AgentSocket {
     server: Arc<AgentServer>,
     source: MessageSource,
     wake: Arc<SocketWakeup>,
-    carried: BTreeMap<InstanceUid, Arc<Agent>>,
-    unwritten: Vec<WriteReceipt>,
+    agents: BTreeMap<InstanceUid, Arc<Agent>>,
+    pending_receipts: Vec<WriteReceipt>,
     /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
     must_prompt: bool,
 }
 
 impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
-    fn begin(&self, payload: Bytes) -> (Reply, bool) {
-        let mut carried = None;
+    fn handle_payload(&self, payload: Bytes) -> (Reply, bool) {
+        let mut agent = None;
         let incoming = frame::decode_websocket(payload).and_then(|incoming| {
-            carried = self.carried.get(&incoming.uid).cloned();
-            if carried.is_some() || self.carried.len() < AGENTS_PER_SOCKET_MAX {
+            agent = self.agents.get(&incoming.uid).cloned();
+            if agent.is_some() || self.agents.len() < AGENTS_PER_SOCKET_MAX {
                 Ok(incoming)
             } else {
                 Err(too_many_agents(incoming.uid))
@@ -204,13 +206,13 @@ impl AgentSocket {
         });
         let malformed = incoming.is_err();
         (
-            exchange::handle(&self.server, &self.source, carried, incoming),
+            exchange::handle(&self.server, &self.source, agent, incoming),
             malformed,
         )
     }
 
     async fn next_push_for(&mut self, uid: InstanceUid) -> Option<Push> {
-        let agent = self.carried.get(&uid)?.clone();
+        let agent = self.agents.get(&uid)?.clone();
         if std::mem::take(&mut self.must_prompt) {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
             return Some(Push::Message(frame::encode_websocket(
@@ -234,18 +236,18 @@ impl AgentSocket {
     }
 
     fn keep_receipt(&mut self, written: Option<WriteReceipt>) {
-        self.unwritten.extend(written);
+        self.pending_receipts.extend(written);
     }
 }
 
 impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
-        let (reply, malformed) = self.begin(payload);
+        let (reply, malformed) = self.handle_payload(payload);
         let (reply, attachment) = reply.resolve().await;
         match attachment {
-            Attachment::Attached(agent) => drop(self.carried.insert(agent.uid, agent)),
-            Attachment::Left(uid) => drop(self.carried.remove(&uid)),
+            Attachment::Attached(agent) => drop(self.agents.insert(agent.uid, agent)),
+            Attachment::Left(uid) => drop(self.agents.remove(&uid)),
             Attachment::Unchanged => {}
         }
         self.keep_receipt(reply.written);
@@ -271,8 +273,8 @@ impl AgentConnection for AgentSocket {
                 reason: "the enrollment token was revoked",
             }),
             Wakeup::Detached(uid) => {
-                self.carried.remove(&uid);
-                self.carried.is_empty().then_some(Push::Close {
+                self.agents.remove(&uid);
+                self.agents.is_empty().then_some(Push::Close {
                     code: POLICY_VIOLATION,
                     reason: "the agent was forgotten",
                 })
@@ -283,18 +285,18 @@ impl AgentConnection for AgentSocket {
     }
 
     fn written(&mut self) {
-        for written in self.unwritten.drain(..) {
-            outgoing::written(&self.server, written);
+        for written in self.pending_receipts.drain(..) {
+            outgoing::record_written(&self.server, written);
         }
     }
 
     fn pong(&mut self) {
-        for agent in self.carried.values() {
+        for agent in self.agents.values() {
             last_seen::record_pong(&self.server, agent, self.source.connection());
         }
-        if self.carried.len() == 1
-            && let Some(agent) = self.carried.values().next()
-            && identity::pong(&self.server, &self.source, agent)
+        if self.agents.len() == 1
+            && let Some(agent) = self.agents.values().next()
+            && identity::handle_pong(&self.server, &self.source, agent)
         {
             self.must_prompt = true;
             self.wake.push(agent.uid);
@@ -303,12 +305,12 @@ impl AgentConnection for AgentSocket {
 
     async fn closed(mut self, close_reason: CloseReason) {
         if let Some(token) = &self.source.token {
-            // Keys count from 1, connections from 0.
+            // A socket's key is its connection number plus 1, because key 0 is reserved for polls.
             let connection = self.source.connection().0 - 1;
             self.server.sockets.remove(token, connection);
         }
         for uid in self.wake.take_detached() {
-            self.carried.remove(&uid);
+            self.agents.remove(&uid);
         }
         let reason = match close_reason {
             CloseReason::Draining => ReleaseReason::Drained,
@@ -319,7 +321,7 @@ impl AgentConnection for AgentSocket {
             | CloseReason::Violation
             | CloseReason::ByUs => ReleaseReason::Lost,
         };
-        for agent in self.carried.values() {
+        for agent in self.agents.values() {
             transitions::leave(&self.server, agent, self.source.connection(), reason);
         }
         self.server

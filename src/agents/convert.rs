@@ -1,4 +1,4 @@
-//! Converts agents' reports into record updates, and stores their bodies.
+//! Converts agents' reports into record updates, and stores their large parts (*bodies*) in files.
 //!
 //! All fields are truncated, so that a record stays within its size limit whatever an agent sends.
 
@@ -23,8 +23,8 @@ use crate::view::redact;
 
 /// The size to which a long error is shortened before redaction.
 ///
-/// Redaction precedes the final truncation, which could separate a secret from its key.
-const SEARCHED_BYTES_MAX: usize = 8 * 1024;
+/// Redaction runs before the final truncation, because truncating could remove the key by which a secret is recognized.
+const REDACTION_INPUT_BYTES_MAX: usize = 8 * 1024;
 
 /// The maximum size of a hash that an agent reports. SHA-512 is the longest in use.
 const HASH_BYTES_MAX: usize = 64;
@@ -40,9 +40,9 @@ const SHORT_TEXT_BYTES_MAX: usize = 64;
 /// The encoded bodies of a report.
 #[derive(Debug, Default)]
 pub struct EncodedBodies {
-    /// `ComponentHealth`.
+    /// The encoded `ComponentHealth` message.
     pub health: Option<Bytes>,
-    /// `EffectiveConfig`.
+    /// The encoded `EffectiveConfig` message.
     pub effective: Option<Bytes>,
 }
 
@@ -62,7 +62,7 @@ pub fn update(
     let health_body = encoded.health.clone();
     let health_body = health_body.and_then(|body| put(BodyKind::Health, body));
     let effective = encoded.effective.clone().map(|body| {
-        // Even if the body is dropped, its hash shows that the configuration changed.
+        // Even if the body is dropped, its hash records that the configuration changed.
         put(BodyKind::Effective, body.clone()).unwrap_or_else(|| Bodies::hash(&body))
     });
     let components = report.available_components.as_ref();
@@ -106,10 +106,10 @@ fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
     let (mut kept, mut has_more) = (Vec::new(), false);
-    let mut space = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
+    let mut bytes_left = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
     for name in names {
-        if name.len() < space {
-            space -= name.len() + 1;
+        if name.len() < bytes_left {
+            bytes_left -= name.len() + 1;
             kept.push(Arc::from(name.as_str()));
         } else {
             has_more = true;
@@ -123,7 +123,7 @@ fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
 pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Description {
     let attributes = attributes::merged(reported);
     let identity = attributes::identity(&attributes, uid);
-    let (labels, truncated) = labels::fitting(attributes, reported);
+    let (labels, truncated) = labels::select_within_limits(attributes, reported);
     Description {
         name: clip_to(&identity.name, NAME_BYTES_MAX),
         agent_type: clip_to(&identity.agent_type, TYPE_BYTES_MAX),
@@ -186,7 +186,7 @@ pub fn clip(text: &str) -> Arc<str> {
     if text.len() <= REPORTED_ERROR_BYTES_MAX {
         return text.into();
     }
-    let shortened = excerpt(text, SEARCHED_BYTES_MAX);
+    let shortened = excerpt(text, REDACTION_INPUT_BYTES_MAX);
     excerpt(&redact::text(&shortened), REPORTED_ERROR_BYTES_MAX).into()
 }
 
@@ -211,13 +211,17 @@ mod tests {
         let secret = "s3cr3t".repeat(60);
         let log = "info\tnothing to see\n".repeat(50_000);
         let text = format!("collector exited\n{log}password={secret} was refused\n");
-        let cut = clip(&text);
-        assert!(cut.len() <= REPORTED_ERROR_BYTES_MAX, "{}", cut.len());
+        let clipped = clip(&text);
         assert!(
-            cut.starts_with("collector exited\n") && cut.ends_with(" was refused"),
-            "{cut}"
+            clipped.len() <= REPORTED_ERROR_BYTES_MAX,
+            "{}",
+            clipped.len()
         );
-        assert!(!cut.contains("cr3t"), "{cut}");
+        assert!(
+            clipped.starts_with("collector exited\n") && clipped.ends_with(" was refused"),
+            "{clipped}"
+        );
+        assert!(!clipped.contains("cr3t"), "{clipped}");
         assert_eq!(&*clip("short"), "short");
     }
 
@@ -275,18 +279,19 @@ mod tests {
         use ampora_raft::fleet::limits::SERVER_LABELS_MAX;
         use ampora_raft::fleet::sizes::record_bytes;
         use ampora_raft::records::ConfigState;
-        let dir = tempfile::tempdir().expect("a directory");
-        let files = ampora_storage::bodies::Bodies::open(dir.path()).expect("opens");
-        let bodies = ReportedBodies::start(files).expect("starts");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let files =
+            ampora_storage::bodies::Bodies::open(dir.path()).expect("the body store should open");
+        let bodies = ReportedBodies::start(files).expect("the writer should start");
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
         let (update, _) = update(&reporter, &oversized_report(), &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
-        let config = update.config.expect("a status");
+        let config = update.config.expect("the status should be set");
         let record = AgentRecord {
             uid,
-            description: update.description.expect("a description"),
+            description: update.description.expect("the description should be set"),
             server_labels,
             capabilities: u64::MAX,
             health: update.health,
@@ -305,7 +310,9 @@ mod tests {
             released: None,
             first_seen_ms: u64::MAX,
             last_change_ms: u64::MAX,
-            custom_capabilities: update.custom_capabilities.expect("a list"),
+            custom_capabilities: update
+                .custom_capabilities
+                .expect("the capabilities should be set"),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");

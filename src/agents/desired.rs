@@ -1,8 +1,8 @@
 //! Selects an agent's desired configuration from its latest description.
 //!
-//! A description takes milliseconds to be committed, or seconds if it changes often. In the
-//! meantime, the agent must not get an offer based on its old labels. An agent without a
-//! description gets no offer.
+//! The description holds the labels that decide which group, and so which configuration, an agent gets. Committing it
+//! to the replicated log takes milliseconds, or seconds if it changes often. In the meantime, the agent must not get an
+//! offer based on its old labels. An agent without a description gets no offer.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use super::agent::{Agent, ConnectionState};
 use super::convert;
 use super::server::AgentServer;
 
-/// Applies the description in a message. If the agent changes groups, the reply already carries the
-/// new offer (C-138).
+/// Updates the desired configuration from the description in a message, before that description is committed. If the
+/// agent changes groups, the reply already carries the new offer (C-138).
 pub fn apply_description(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
     let Some(description) = &message.agent_description else {
         return;
@@ -37,22 +37,22 @@ pub fn apply_description(server: &AgentServer, agent: &Agent, message: &wire::Ag
         record.to_mut().effective = Some(convert::body_hash(effective));
     }
     agent.with(|state| {
-        state.latest = Some(latest);
+        state.pending_description = Some(latest);
         state.record_is_foreign = false;
-        choose(&view.fleet, &record, state);
+        update_session(&view.fleet, &record, state);
     });
 }
 
 /// Sets the session's desired configuration if the agent's description is known. Returns `true` if the agent is
 /// described but has no configuration assigned.
-pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
+pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
     if state.record_is_foreign {
         return false;
     }
     state
-        .latest
+        .pending_description
         .take_if(|latest| **latest == *record.description);
-    let version = match &state.latest {
+    let version = match &state.pending_description {
         Some(latest) => {
             let described = AgentRecord {
                 description: latest.clone(),
@@ -68,10 +68,11 @@ pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) 
     desired.is_none()
 }
 
-/// Builds the report that is committed with a claim, so that a new agent appears atomically with
-/// all its data.
+/// Builds the report that is committed with this node's claim of an agent, so that a new agent and its data are added
+/// to the fleet in one step.
 ///
-/// Returns `None` if the message has no description or the fleet already has one.
+/// Returns `None` if the message has no description or the fleet already has one, or if the cluster's feature level is
+/// too low.
 pub fn first_report(
     server: &AgentServer,
     uid: InstanceUid,

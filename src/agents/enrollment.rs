@@ -24,10 +24,10 @@ use super::{capacity, outgoing, transitions};
 use crate::access::secrets;
 use crate::telemetry::frames::{RejectReason, rejected};
 
-/// `ServerToAgent.flags`: report everything.
+/// `ServerToAgent.flags`: asks the agent to report its full state.
 const REPORT_FULL_STATE: u64 = 0x1;
 
-/// The number of attempts per enrollment. Another new agent may take the freed capacity first.
+/// The number of attempts per enrollment. After an attempt has made room, another new agent may take it first.
 const ENROLL_ATTEMPTS: usize = 3;
 
 /// The maximum length of a token. Generated tokens have 47 characters.
@@ -39,9 +39,8 @@ const AGENTS_PER_YIELD: usize = 256;
 /// The interval between two checks for connections whose token no longer exists.
 const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
 
-/// A placeholder for checks that do not depend on time. Reading fleet time would take a lock per
-/// message.
-const NO_TIME: u64 = 0;
+/// The time passed to checks that do not depend on it. Reading the real time would take a lock for every message.
+const UNUSED_TIME_MS: u64 = 0;
 
 /// The reason why an agent is not enrolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,15 +71,15 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     (scheme.eq_ignore_ascii_case("bearer") && token.len() <= TOKEN_BYTES_MAX).then_some(token)
 }
 
-/// Whether the uid is bound to a different token.
+/// Whether the uid is bound to an enrollment token other than the one that the sender used.
 pub fn is_foreign(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
     let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
-    enrollment_status(server, source, uid, NO_TIME) == Some(foreign)
+    enrollment_status(server, source, uid, UNUSED_TIME_MS) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    enrollment_status(server, source, uid, NO_TIME)
+    enrollment_status(server, source, uid, UNUSED_TIME_MS)
         .is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
@@ -104,7 +103,7 @@ fn enrollment_status(
     )
 }
 
-/// Returns the current deadline time, against which tokens expire.
+/// Returns the current time on the replicated clock with which the expiry times of tokens are compared.
 pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
     let fleet_ms = server.consensus.fleet_time_ms();
     server.consensus.view().fleet.deadline_ms(fleet_ms)
@@ -153,7 +152,7 @@ pub async fn enroll(
         .unwrap_or(Err(EnrollError::Pending))
 }
 
-/// Removes a disconnected agent if only `agents.max` or `agents.max_per_token` prevents an enrollment.
+/// Removes a disconnected agent if the only obstacle to an enrollment is `agents.max` or `agents.max_per_token`.
 async fn make_room(
     server: &AgentServer,
     uid: InstanceUid,
@@ -169,20 +168,20 @@ async fn make_room(
         view.fleet
             .check_enrollment(uid, token, deadline_ms(server), limits)
     };
-    let is_limit = matches!(
+    let is_refused_by_limit = matches!(
         why,
         EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit
     );
-    // A token at its own limit must not push out the agents of other tokens.
+    // A token at its own limit may only evict its own agents.
     let is_token_full = why == EnrollmentRefusal::TokenLimit
         || enrollment_status(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
-    let has_room = is_limit
+    let has_room = is_refused_by_limit
         && enrollment_status(None) == EnrollmentCheck::Eligible
-        && capacity::make_room(server, is_token_full.then_some(token)).await;
+        && capacity::evict_one(server, is_token_full.then_some(token)).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
 
-/// Builds the reply to an agent that is not enrolled. Its socket stays open.
+/// Builds the reply to an agent that is not enrolled. The agent's socket stays open.
 pub fn error_reply(
     server: &AgentServer,
     source: &MessageSource,
@@ -203,7 +202,7 @@ pub fn error_reply(
     };
     let text = match why {
         EnrollmentRefusal::AgentLimit => {
-            return overload_reply(server, source, uid, outgoing::AGENTS_MAX);
+            return overload_reply(server, source, uid, outgoing::AGENT_LIMIT_ERROR);
         }
         EnrollmentRefusal::TokenLimit => {
             return overload_reply(
@@ -219,7 +218,7 @@ pub fn error_reply(
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
     };
     rejected(RejectReason::Auth);
-    source.refused(text, "");
+    source.log_refusal(text, "");
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::BadRequest,
@@ -234,9 +233,9 @@ fn overload_reply(
     uid: InstanceUid,
     text: &'static str,
 ) -> wire::ServerToAgent {
-    source.refused(text, "");
+    source.log_refusal(text, "");
     rejected(RejectReason::Overload);
-    outgoing::unavailable(server, uid, text)
+    outgoing::unavailable_reply(server, uid, text)
 }
 
 /// Disconnects agents whose token was revoked, until `stop` is cancelled.
@@ -253,7 +252,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// Closes the sockets and releases the polling sessions of revoked tokens.
+/// Closes the sockets and releases the polling sessions of agents whose token was revoked.
 async fn disconnect_revoked(server: &AgentServer) {
     if !server.settings.needs_token {
         return;
@@ -285,7 +284,7 @@ mod tests {
         let parse = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
-                let value = HeaderValue::from_str(value).expect("a value");
+                let value = HeaderValue::from_str(value).expect("the header value should be valid");
                 headers.append("Authorization", value);
             }
             bearer(&headers).map(str::to_owned)

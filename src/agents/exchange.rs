@@ -1,7 +1,8 @@
 //! Handles one agent message: finds the agent, runs its session, and builds the reply.
 //!
-//! Every message enters through [`handle`] and reaches its session through `process`. In between, it waits only if
-//! its agent is not ready. A heartbeat locks the agent's state once and never waits for the log.
+//! Every message enters through [`handle`] and reaches its session through `process`. In between, it waits only if the
+//! agent must first be enrolled, claimed by this node or given pending instructions, or if an earlier message is still
+//! being processed. A heartbeat locks the agent's state once and never waits for the replicated log.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::agent::{Agent, ConnectionState};
 use super::claims::{self, ClaimStatus};
 use super::enrollment::{self, EnrollError};
 use super::identity::{self, Arrival, MessageRoute};
-use super::outgoing::{self, AGENTS_MAX, EncodedMessage, acknowledgement, encode};
+use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{convert, delivery, desired, last_seen, recorder, shared_uid, transitions};
@@ -31,10 +32,10 @@ use crate::telemetry::names;
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);
 
-/// The effect of a message on the agents that its connection carries.
+/// How a message changes the set of agents that use its connection.
 #[derive(Debug)]
 pub enum Attachment {
-    /// The connection carries this agent, and must report its disconnect.
+    /// This agent uses the connection. When the connection closes, the caller must report the agent as disconnected.
     Attached(Arc<Agent>),
     /// This agent has left the connection.
     Left(InstanceUid),
@@ -44,7 +45,7 @@ pub enum Attachment {
 
 /// A reply that is either ready or pending.
 ///
-/// The rare pending case is boxed, so that its future does not enlarge every idle socket.
+/// The rare pending case is boxed, so that its large future does not add to the memory of every idle socket's task.
 pub enum Reply {
     /// The reply is available immediately, as for most messages.
     Ready(ExchangeResult),
@@ -63,7 +64,7 @@ impl std::fmt::Debug for Reply {
 
 impl Reply {
     /// Answers a message that does not reach a session.
-    fn unserved(source: &MessageSource, reply: &wire::ServerToAgent) -> Self {
+    fn without_session(source: &MessageSource, reply: &wire::ServerToAgent) -> Self {
         Self::Ready((encode(source.transport(), reply), Attachment::Unchanged))
     }
 
@@ -76,46 +77,50 @@ impl Reply {
     }
 }
 
-/// Handles one message. `carried` is the agent with the message's uid, if the connection already has it.
+/// Handles one message. `attached_agent` is the agent with the message's uid, if it is already attached to the
+/// connection.
 pub fn handle(
     server: &Arc<AgentServer>,
     source: &MessageSource,
-    carried: Option<Arc<Agent>>,
+    attached_agent: Option<Arc<Agent>>,
     incoming: Result<Incoming, Box<Malformed>>,
 ) -> Reply {
     let incoming = match incoming {
         Ok(incoming) => incoming,
         Err(malformed) => {
             frames::rejected(RejectReason::Malformed);
-            source.refused("its message is not valid OpAMP", &malformed.to_string());
-            return Reply::unserved(source, &malformed.reply);
+            source.log_refusal("its message is not valid OpAMP", &malformed.to_string());
+            return Reply::without_session(source, &malformed.reply);
         }
     };
     let sent_uid = incoming.uid;
-    frames::received(kind(&incoming.message));
+    frames::received(message_kind(&incoming.message));
     let Some(arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
         let reply = enrollment::error_reply(server, source, sent_uid, refusal);
-        return Reply::unserved(source, &reply);
+        return Reply::without_session(source, &reply);
     };
-    serve(server, source, carried, arrival, false)
+    serve(server, source, attached_agent, arrival, false)
 }
 
 /// Finds the agent of a message, and processes the message as soon as the agent is ready.
 fn serve(
     server: &Arc<AgentServer>,
     source: &MessageSource,
-    mut carried: Option<Arc<Agent>>,
+    mut attached_agent: Option<Arc<Agent>>,
     mut arrival: Arrival,
     is_retry: bool,
 ) -> Reply {
-    let (sent_uid, kind) = (arrival.incoming.uid, kind(&arrival.incoming.message));
+    let (sent_uid, kind) = (
+        arrival.incoming.uid,
+        message_kind(&arrival.incoming.message),
+    );
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
         let needs_log = !enrollment::is_enrolled(server, source, uid)
-            || is_poll && delivery::is_waiting(server, uid);
-        let agent = carried.take().filter(|agent| agent.uid == uid);
+            || is_poll && delivery::has_pending_deliveries(server, uid);
+        let agent = attached_agent.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
         let mut state = agent.lock();
         if state.is_removed {
@@ -124,27 +129,29 @@ fn serve(
         let now_ms = server.clock.boot_ms();
         match identity::route(server, source, &mut state, &arrival, now_ms) {
             MessageRoute::Serve => {}
-            MessageRoute::Bystander => return Reply::unserved(source, &acknowledgement(sent_uid)),
+            MessageRoute::Bystander => {
+                return Reply::without_session(source, &acknowledgement(sent_uid));
+            }
             MessageRoute::Redirect(new) => {
                 arrival.new_uid = Some(new);
                 continue;
             }
         }
-        let turn = agent.turn.try_lock().ok();
-        // Overlapping polls say nothing about the agent's interval.
-        let sequence = turn
+        let guard = agent.message_lock.try_lock().ok();
+        // A poll that overlaps another one must not be used to measure the agent's message interval.
+        let sequence = guard
             .is_some()
             .then_some(arrival.incoming.message.sequence_num);
         last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
-        if !needs_log && state.ownership.is_owned() && turn.is_some() {
+        if !needs_log && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival);
         }
         let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
         return Reply::Pending(Box::pin(async move {
-            let turn = agent.turn.lock().await;
+            let guard = agent.message_lock.lock().await;
             if is_poll && !is_retry && !agent.lock().ownership.is_connected() {
                 // An overlapping poll has disconnected the agent in the meantime.
-                drop(turn);
+                drop(guard);
                 return serve(&server, &source, None, arrival, true).resolve().await;
             }
             if let Err(refusal) = prepare(&server, &source, &agent, &arrival.incoming).await {
@@ -157,8 +164,8 @@ fn serve(
     }
 }
 
-/// Enrolls and claims the agent, and hands a polling agent its deliveries. `Err` holds the reply to an agent that
-/// this node may not serve.
+/// Enrolls and claims the agent. For a poll, also queues pending instructions in the session. If this node may not
+/// serve the agent, `Err` holds the reply to send.
 async fn prepare(
     server: &Arc<AgentServer>,
     source: &MessageSource,
@@ -175,11 +182,11 @@ async fn prepare(
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
             frames::rejected(RejectReason::Overload);
-            source.refused(AGENTS_MAX, "");
-            let reply = outgoing::unavailable(server, uid, AGENTS_MAX);
+            source.log_refusal(AGENT_LIMIT_ERROR, "");
+            let reply = outgoing::unavailable_reply(server, uid, AGENT_LIMIT_ERROR);
             return Err(encode(transport, &reply));
         }
-        // Another node claimed the session on an earlier poll, which this node has only just learned.
+        // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
         ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
             return Err(EncodedMessage {
                 not_processed: true,
@@ -189,7 +196,7 @@ async fn prepare(
         ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
     }
     if is_poll {
-        // Boxed, so that the many sockets that wait for a claim do not pay for this large future.
+        // Boxed, so that the many sockets that wait for a claim do not each reserve memory for this large future.
         Box::pin(delivery::hand_over(server, agent.uid)).await;
     }
     Ok(())
@@ -197,8 +204,8 @@ async fn prepare(
 
 /// Passes a message to the session and acts on the result.
 ///
-/// Work that grows with the size of the message runs without the lock. The caller holds the agent's turn, which keeps
-/// reports in order.
+/// Work that grows with the size of the message runs without the lock. The caller holds the agent's message lock, which
+/// keeps reports in order.
 fn process(
     server: &Arc<AgentServer>,
     source: &MessageSource,
@@ -214,14 +221,15 @@ fn process(
     }
     let mut outcome = run_session(server, source, &mut state, arrival);
     if let Some(report) = &mut outcome.report {
-        measure_apply(server, uid, &mut state, report);
-        shared_uid::explain(server, &state, report);
+        record_apply_duration(server, uid, &mut state, report);
+        shared_uid::append_conflict_hint(server, &state, report);
     }
     if !state.ownership.is_connected() {
-        // The agent moved while the message waited. An attached session would never be dropped.
+        // The agent left this connection while the message waited. Detach the session, or it would never be dropped.
         state.session.connection_lost(source.connection());
     }
-    // A displaced socket stays attached, because its pongs and its end still matter.
+    // If another node has taken the session, the agent stays attached to its socket here: a pong reveals a duplicate
+    // uid, and closing the socket frees the agent's state.
     let attachment = if outcome.goodbye || state.ownership.can_drop() {
         Attachment::Left(uid)
     } else {
@@ -243,7 +251,10 @@ fn process(
     }
     let (reply, transport) = (outcome.reply, source.transport());
     if reply.offer.is_none() {
-        return Reply::Ready((outgoing::framed(agent, transport, reply, None), attachment));
+        return Reply::Ready((
+            outgoing::frame_message(agent, transport, reply, None),
+            attachment,
+        ));
     }
     let (server, agent) = (server.clone(), agent.clone());
     Reply::Pending(Box::pin(async move {
@@ -302,7 +313,7 @@ fn run_session(
 }
 
 /// Records the time from writing an offer until the agent reports it as applied.
-fn measure_apply(
+fn record_apply_duration(
     server: &AgentServer,
     uid: InstanceUid,
     state: &mut ConnectionState,
@@ -330,7 +341,7 @@ fn measure_apply(
 }
 
 /// Classifies a message by its most significant field, for metrics.
-fn kind(message: &wire::AgentToServer) -> MessageKind {
+fn message_kind(message: &wire::AgentToServer) -> MessageKind {
     if message.agent_disconnect.is_some() {
         MessageKind::Disconnect
     } else if message.agent_description.is_some() {

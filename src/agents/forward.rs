@@ -1,7 +1,7 @@
 //! Forwards HTTP polls to the node that owns the session.
 //!
-//! Forwarding takes at most one hop. It lets an agent keep a single session behind any load
-//! balancer.
+//! Forwarding takes at most one hop. An agent therefore keeps a single session, even if a load balancer sends each of
+//! its polls to a different node.
 
 use std::io;
 use std::sync::Arc;
@@ -30,9 +30,9 @@ const BAD_REQUEST: u16 = 400;
 /// This node does not own the session, and a poll is never forwarded twice.
 const MISDIRECTED: u16 = 421;
 
-/// The calls to other nodes that serving agents requires.
+/// The requests that this node sends to other nodes in order to serve agents.
 pub trait RemoteNodes: Send + Sync + 'static {
-    /// Forwards an exchange to the owner of the session.
+    /// Forwards a poll to the owner of the session.
     ///
     /// # Errors
     /// Fails if the node does not answer in time.
@@ -84,23 +84,24 @@ pub(super) enum ForwardResult {
     Unanswered,
     /// The owner has answered.
     Answered(Bytes),
-    /// The owner did not answer, and the last takeover is too recent. The agent must retry.
+    /// The owner did not answer, and this node has taken the session over too recently to do so again. The agent must
+    /// retry.
     RetryLater,
 }
 
-/// Hands a poll to the owner of the session, if that is another node.
+/// Forwards a poll to the owner of the session, if that is another node.
 pub(super) async fn try_forward(
     server: &AgentServer,
     peer: &ClientInfo,
     uid: InstanceUid,
     body: &Bytes,
 ) -> ForwardResult {
-    let Some(owner) = owner(server, uid) else {
+    let Some(owner) = remote_session(server, uid) else {
         return ForwardResult::Local;
     };
     let (outcome, result) = match send_to_owner(server, owner.node, peer, body).await {
         Some(bytes) => ("answered", ForwardResult::Answered(bytes)),
-        // Take the session over, but not on every poll.
+        // Take the session over, but at most once a minute, so that it does not move between nodes on every poll.
         None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => {
             ("claimed", ForwardResult::Unanswered)
         }
@@ -134,7 +135,7 @@ pub(super) fn is_owned_here(server: &AgentServer, uid: InstanceUid) -> bool {
     served.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
 }
 
-fn owner(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
+fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
     if is_owned_here(server, uid) {
         return None;
     }
@@ -187,8 +188,9 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
         return empty_reply(MISDIRECTED);
     };
     if !is_owned_here(server, agent.uid) {
-        // The other node may have seen the grant first, so wait for the exchange that is claiming.
-        drop(agent.turn.lock().await);
+        // The forwarding node may have applied this node's claim before this node did. Wait until the message that
+        // started the claim has been processed.
+        drop(agent.message_lock.lock().await);
     }
     if !is_owned_here(server, agent.uid) {
         return empty_reply(MISDIRECTED);
@@ -204,7 +206,7 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
         return empty_reply(MISDIRECTED);
     }
     if let Some(written) = reply.written {
-        outgoing::written(server, written);
+        outgoing::record_written(server, written);
     }
     ForwardedReply {
         body: reply.bytes,

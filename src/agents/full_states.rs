@@ -1,4 +1,4 @@
-//! Rate limits full state requests by agents and bytes per second (C-310).
+//! Limits how often this node asks agents to report their full state, in agents and in bytes per second (C-310).
 //!
 //! The size of a response is estimated at the time of the request and corrected when it arrives.
 
@@ -10,8 +10,8 @@ use crate::telemetry::names;
 /// The initial estimate of the size of a full state.
 const FIRST_ESTIMATE_KIB: u16 = 32;
 
-/// Each response moves the estimate by the difference divided by this number.
-const ESTIMATE_STEPS: i32 = 8;
+/// Each response moves the estimate toward its actual size, by the difference between the two divided by this number.
+const ESTIMATE_SMOOTHING: i32 = 8;
 
 const KIB: u32 = 1024;
 
@@ -65,7 +65,7 @@ impl FullStateLimiter {
         !self.0.lock().allows_request(now_ms)
     }
 
-    /// Settles a reservation with the actual size of the response.
+    /// Corrects the budget by the difference between the reserved size and the actual size of the response.
     pub fn settle(&self, reserved: ReservedKib, bytes: usize, now_ms: u64) {
         metrics::counter!(names::FULL_STATE_BYTES).increment(bytes as u64);
         self.0.lock().settle(reserved, bytes, now_ms);
@@ -83,7 +83,7 @@ impl Budgets {
     }
 
     fn allows_request(&mut self, now_ms: u64) -> bool {
-        // An estimate above the bucket's capacity only requires a full bucket.
+        // If the estimate exceeds the bucket's capacity, a full bucket is enough. Otherwise no request would ever pass.
         let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
         self.bytes.has(bytes, now_ms) && self.agents.has(1, now_ms)
     }
@@ -108,7 +108,7 @@ impl Budgets {
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
         let (old, new) = (i32::from(self.estimate_kib), i32::from(kib));
         // Round away from zero, so that the estimate converges.
-        let step = (new - old) / ESTIMATE_STEPS + (new - old).signum();
+        let step = (new - old) / ESTIMATE_SMOOTHING + (new - old).signum();
         let estimate = if (new - old).abs() <= step.abs() {
             new
         } else {
@@ -139,6 +139,7 @@ mod tests {
     fn small_states_are_bounded_by_their_number() {
         let mut budgets = Budgets::new(200, 8 << 20, 0);
         let (_, agents) = request_states(2_000, 10, &mut budgets);
+        // The initial 200 requests, plus 200 in each of the 10 seconds.
         assert!((2_150..=2_200).contains(&agents), "{agents}");
     }
 
@@ -147,6 +148,7 @@ mod tests {
         for size in [100_000, 1 << 20, 20 << 20] {
             let mut budgets = Budgets::new(200, 8 << 20, 0);
             let (bytes, _) = request_states(size, 20, &mut budgets);
+            // The initial budget, 20 seconds of refill, and one response that overdraws the budget.
             let bytes_max = 21 * (8 << 20) + size;
             assert!(
                 (bytes_max / 2..=bytes_max).contains(&bytes),
@@ -159,6 +161,7 @@ mod tests {
     fn unanswered_request_costs_its_estimate() {
         let mut budgets = Budgets::new(1_000_000, 1 << 20, 0);
         let granted = (0..).take_while(|_| budgets.reserve(0).is_some()).count();
+        // 1 MiB of budget divided by the initial estimate of 32 KiB.
         assert_eq!(granted, 32);
         assert!(budgets.reserve(500).is_some());
     }
@@ -168,7 +171,9 @@ mod tests {
         let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
-                let reserved = budgets.reserve(0).expect("allowed");
+                let reserved = budgets
+                    .reserve(0)
+                    .expect("the budget should allow a request");
                 budgets.settle(reserved, size, 0);
                 budgets.bytes.refund(u32::MAX);
             }

@@ -2,6 +2,9 @@
 //!
 //! `ampora_proto::identity` makes the decisions; this module supplies connections, time and
 //! randomness.
+//!
+//! A uid is the instance UID that identifies an agent. If two agents use the same one, for example because they were
+//! cloned from one image, the connection that has the uid (its holder) keeps it, and the newcomer is given another.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,7 +45,7 @@ impl Arrival {
 /// How a message is to be treated.
 #[derive(Debug)]
 pub(super) enum MessageRoute {
-    /// Serve the message as this agent.
+    /// Serve the message under its current uid.
     Serve,
     /// Only acknowledge the message, because another connection holds the uid.
     Bystander,
@@ -61,9 +64,9 @@ pub(super) fn identify(
     if enrollment::is_foreign(server, source, uid) {
         return None;
     }
-    let new_uid = alias(server, source, uid, requests_uid);
+    let new_uid = replacement_uid(server, source, uid, requests_uid);
     if let Some(new) = new_uid {
-        // The replacement uid is bound to a token too.
+        // The replacement uid may also be bound to another token.
         if enrollment::is_foreign(server, source, new) {
             return None;
         }
@@ -96,7 +99,7 @@ pub(super) fn route(
         state.conflict.get_or_insert_default().former_uid = Some(arrival.incoming.uid);
     }
     if let Some(description) = &message.agent_description {
-        shared_uid::log_separated(uid, state, source, description);
+        shared_uid::log_uid_replaced(uid, state, source, description);
     }
     let sender = Sender {
         connection: source.connection(),
@@ -106,22 +109,22 @@ pub(super) fn route(
     };
     match state.holder.message(sender, now_ms) {
         Verdict::Serve | Verdict::TakeOver { .. } => {
-            link(server, uid, state, source);
+            link_connection(server, uid, state, source);
             if state.holder.is_ambiguous() {
                 state.session.identify_sender();
             }
-            if state.holder.take_suspicion() {
-                shared_uid::log_equal_agents(server, uid);
+            if state.holder.take_duplicate_warning() {
+                shared_uid::log_indistinguishable_agents(server, uid);
             }
         }
         Verdict::Keep {
             newcomer,
             fingerprint,
-        } => regain(server, uid, state, source, newcomer, fingerprint),
+        } => restore_holder(server, uid, state, source, newcomer, fingerprint),
         Verdict::Bystander | Verdict::NewUid { .. } if is_replaced => {}
         Verdict::Bystander => return MessageRoute::Bystander,
         Verdict::NewUid { fingerprint } => {
-            let new = issue(server, uid, state, sender.connection, fingerprint);
+            let new = issue_uid(server, uid, state, sender.connection, fingerprint);
             return MessageRoute::Redirect(new);
         }
     }
@@ -131,7 +134,7 @@ pub(super) fn route(
 /// Handles a pong on a single-agent socket, which may prove that a previous holder of the uid is alive.
 ///
 /// Returns `true` if the agent must use another uid, which it gets with the reply to its next message.
-pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
+pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
         let verdict = state.holder.pong(source.connection(), now_ms);
@@ -140,7 +143,7 @@ pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent
             fingerprint,
         }) = verdict
         {
-            regain(server, agent.uid, state, source, newcomer, fingerprint);
+            restore_holder(server, agent.uid, state, source, newcomer, fingerprint);
         }
         verdict
     });
@@ -148,15 +151,15 @@ pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent
         // There is no message to reply to, so the full state request is pushed.
         server.deferred_full_states.lock().insert(agent.uid);
         if newcomer == OTHER_NODE {
-            claims::claim_soon(server, agent);
+            claims::claim_in_background(server, agent);
         }
     }
     matches!(verdict, Some(Verdict::NewUid { .. }))
-        || alias(server, source, agent.uid, false).is_some()
+        || replacement_uid(server, source, agent.uid, false).is_some()
 }
 
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
-fn alias(
+fn replacement_uid(
     server: &AgentServer,
     source: &MessageSource,
     old: InstanceUid,
@@ -171,14 +174,14 @@ fn alias(
         .has_aliases
         .store(requests_uid || !aliases.is_empty(), Ordering::Release);
     if requests_uid {
-        let fresh = generate_uid(server);
-        return Some(aliases.issue(&[Scope::Anywhere], old, fresh, now_ms));
+        let generated = generate_uid(server);
+        return Some(aliases.issue(&[Scope::Anywhere], old, generated, now_ms));
     }
     aliases.resolve(source.connection(), old, now_ms)
 }
 
 /// Issues a new uid to an agent that may not use `old`.
-pub(super) fn issue(
+pub(super) fn issue_uid(
     server: &AgentServer,
     old: InstanceUid,
     state: &mut ConnectionState,
@@ -186,19 +189,19 @@ pub(super) fn issue(
     fingerprint: Option<u64>,
 ) -> InstanceUid {
     let mut scopes = Vec::new();
-    // Polls share one key, so only their descriptions distinguish them.
+    // All polls share one connection key, so polling agents can only be distinguished by their descriptions.
     if connection != POLLS {
         scopes.push(Scope::Connection(connection));
     }
     scopes.extend(fingerprint.map(Scope::Description));
-    let fresh = generate_uid(server);
+    let generated = generate_uid(server);
     let now_ms = server.clock.boot_ms();
     let mut aliases = server.aliases.lock();
     server.has_aliases.store(true, Ordering::Release);
-    let new = aliases.issue(&scopes, old, fresh, now_ms);
+    let new = aliases.issue(&scopes, old, generated, now_ms);
     drop(aliases);
     state.conflict.get_or_insert_default().shared_ms = Some(now_ms);
-    if new == fresh {
+    if new == generated {
         tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
     }
     new
@@ -208,8 +211,9 @@ fn generate_uid(server: &AgentServer) -> InstanceUid {
     uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
 }
 
-/// Gives the uid back to the source's connection. The session is reset, because it describes the newcomer.
-fn regain(
+/// Gives the uid back to the source's connection. The session is reset, because its state came from the newcomer's
+/// messages.
+fn restore_holder(
     server: &AgentServer,
     uid: InstanceUid,
     state: &mut ConnectionState,
@@ -217,16 +221,16 @@ fn regain(
     newcomer: ConnectionKey,
     fingerprint: Option<u64>,
 ) {
-    link(server, uid, state, source);
+    link_connection(server, uid, state, source);
     state.session.sender_changed();
-    state.latest = None;
+    state.pending_description = None;
     state.record_is_foreign = true;
     if newcomer != OTHER_NODE {
-        issue(server, uid, state, newcomer, fingerprint);
+        issue_uid(server, uid, state, newcomer, fingerprint);
     }
 }
 
-fn link(
+fn link_connection(
     server: &AgentServer,
     uid: InstanceUid,
     state: &mut ConnectionState,
@@ -234,7 +238,7 @@ fn link(
 ) {
     let connection = source.connection();
     if !state.ownership.uses(connection) {
-        state.empty_messages = 0;
+        state.heartbeat_count = 0;
         state.socket = source.socket().cloned();
         transitions::apply(server, uid, state, OwnershipEvent::Connected(connection));
     }
@@ -242,6 +246,6 @@ fn link(
     state.client = source.client;
     state.transport = source.transport();
     if source.transport() == Transport::Http {
-        state.heartbeats = true;
+        state.expects_heartbeats = true;
     }
 }

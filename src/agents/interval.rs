@@ -1,14 +1,14 @@
 //! Learns an agent's message interval, so that an agent that polls rarely is not considered stale.
 
-/// The number of gaps remembered. An outlier is forgotten after this many messages.
-const GAPS: usize = 8;
+/// The number of gaps between messages that are stored. An outlier is forgotten after this many messages.
+const GAP_COUNT: usize = 8;
 
 /// The upper limit of a recorded gap.
 const GAP_SECONDS_MAX: u16 = 3_600;
 
 /// The last gaps between messages of one agent, in seconds, the newest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Intervals([u16; GAPS]);
+pub struct Intervals([u16; GAP_COUNT]);
 
 impl Intervals {
     /// Records the time between two consecutive messages.
@@ -19,14 +19,15 @@ impl Intervals {
         *newest = seconds.min(GAP_SECONDS_MAX);
     }
 
-    /// Returns the silence after which the agent is stale: 1.5 times its longest interval, but at
-    /// least `window_ms`.
+    /// Returns how long the agent may be silent before it counts as stale: 1.5 times its longest interval, but at least
+    /// `window_ms`.
     pub fn window_ms(&self, window_ms: u64) -> u64 {
         let longest = self.0.iter().max().copied().unwrap_or_default();
         window_ms.max(u64::from(longest) * 1_500)
     }
 
-    /// Scales `silent_ms` from the agent's own window to `window_ms`.
+    /// Scales `silent_ms` down by the factor by which the agent's own window exceeds the configured `window_ms`, so
+    /// that the result can be compared with `window_ms`.
     pub fn relative_ms(&self, silent_ms: u64, window_ms: u64) -> u64 {
         let own_ms = u128::from(self.window_ms(window_ms).max(1));
         let relative = u128::from(silent_ms) * u128::from(window_ms) / own_ms;
@@ -66,8 +67,9 @@ mod tests {
     fn one_long_gap_is_forgotten() {
         let mut intervals = Intervals::default();
         intervals.record(u64::MAX);
+        // The gap is capped at one hour, and the window is 1.5 times the gap.
         assert_eq!(intervals.window_ms(WINDOW_MS), 5_400_000);
-        for _ in 0..GAPS {
+        for _ in 0..GAP_COUNT {
             intervals.record(30_000);
         }
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);

@@ -1,8 +1,8 @@
-//! Selects the attributes that become labels when not all of them fit into a record.
+//! Selects the attributes of an agent that become its labels when not all of them fit into its record.
 //!
-//! Identifying attributes come first, then short ones, which selectors typically use. Arrays and
-//! maps come last, because selectors ignore them. The keys of dropped attributes are kept to show
-//! what is missing.
+//! Identifying attributes come first, then short ones, which selectors typically use. Arrays and maps come last,
+//! because selectors ignore them. The keys of dropped attributes are stored, so that operators can see which labels are
+//! missing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const VALUE_BYTES_MAX: usize = 512;
 pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 
 /// Returns the labels that fit, sorted by key, and whether any were dropped.
-pub fn fitting(
+pub fn select_within_limits(
     attributes: Vec<Attribute>,
     reported: &wire::AgentDescription,
 ) -> (Vec<Label>, bool) {
@@ -38,13 +38,13 @@ pub fn fitting(
         .collect();
     // The sort is stable, so ties stay in key order.
     ranked.sort_by_key(|(rank, _)| *rank);
-    let (mut labels, mut space, mut key_space) =
+    let (mut labels, mut bytes_left, mut key_bytes_left) =
         (Vec::new(), LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
     let mut is_cut = false;
     for ((_, _, bytes), attribute) in ranked {
         let key: Arc<str> = attribute.key.into();
-        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= space {
-            space -= bytes;
+        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= bytes_left {
+            bytes_left -= bytes;
             labels.push(Label {
                 key,
                 value: attribute.text.into(),
@@ -54,8 +54,8 @@ pub fn fitting(
         }
         is_cut = true;
         let bytes = label_bytes(&key, "");
-        if bytes <= key_space {
-            key_space -= bytes;
+        if bytes <= key_bytes_left {
+            key_bytes_left -= bytes;
             labels.push(Label::cut(key));
         }
     }
@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    fn text(key: &str, value: &str) -> wire::KeyValue {
+    fn attribute(key: &str, value: &str) -> wire::KeyValue {
         wire::KeyValue {
             key: key.to_owned(),
             value: Some(wire::AnyValue {
@@ -81,43 +81,50 @@ mod tests {
 
     /// Returns the keys of the kept and of the dropped labels.
     fn split(description: &wire::AgentDescription) -> (Vec<String>, Vec<String>) {
-        let (labels, is_cut) = fitting(merged(description), description);
+        let (labels, is_cut) = select_within_limits(merged(description), description);
         assert!(labels.is_sorted_by(|a, b| a.key < b.key));
-        let (cut, whole): (Vec<_>, Vec<_>) = labels.into_iter().partition(Label::is_cut);
+        let (cut, kept): (Vec<_>, Vec<_>) = labels.into_iter().partition(Label::is_cut);
         assert!(is_cut || cut.is_empty());
         let keys = |labels: Vec<Label>| labels.iter().map(|label| label.key.to_string()).collect();
-        (keys(whole), keys(cut))
+        (keys(kept), keys(cut))
     }
 
     #[test]
-    fn sixty_four_attributes_and_four_kib_stay() {
-        let even = |n: usize| text(&format!("{n:016}"), &"v".repeat(48));
-        let long = |n: usize| text(&format!("{n:016}"), &"v".repeat(496));
-        for (count, attribute) in [(64, &even as &dyn Fn(usize) -> _), (8, &long)] {
+    fn up_to_64_attributes_with_4_kib_in_total_are_kept() {
+        let short = |n: usize| attribute(&format!("{n:016}"), &"v".repeat(48));
+        let long = |n: usize| attribute(&format!("{n:016}"), &"v".repeat(496));
+        // Both 64 attributes of 64 bytes and 8 attributes of 512 bytes add up to 4 KiB.
+        for (count, make_attribute) in [(64, &short as &dyn Fn(usize) -> _), (8, &long)] {
             let description = wire::AgentDescription {
-                non_identifying_attributes: (0..count).map(attribute).collect(),
+                non_identifying_attributes: (0..count).map(make_attribute).collect(),
                 ..Default::default()
             };
-            let (whole, cut) = split(&description);
-            assert_eq!((whole.len(), cut.len()), (count, 0));
+            let (kept_keys, cut) = split(&description);
+            assert_eq!((kept_keys.len(), cut.len()), (count, 0));
         }
     }
 
     /// Agents on ECS report long resource names whose keys sort before `env`.
     #[test]
-    fn identifying_and_short_attributes_stay() {
-        let arn = |n: usize| text(&format!("aws.ecs.resource.{n}"), &"a".repeat(400));
+    fn identifying_and_short_attributes_are_kept() {
+        let arn = |n: usize| attribute(&format!("aws.ecs.resource.{n}"), &"a".repeat(400));
         let mut others: Vec<_> = (0..40).map(arn).collect();
-        others.extend([text("env", "prod"), text("zone", "eu-1a")]);
-        others.push(text("a.document", &"d".repeat(VALUE_BYTES_MAX + 1)));
+        others.extend([attribute("env", "prod"), attribute("zone", "eu-1a")]);
+        others.push(attribute("a.document", &"d".repeat(VALUE_BYTES_MAX + 1)));
         let description = wire::AgentDescription {
-            identifying_attributes: vec![text("service.name", &"s".repeat(300))],
+            identifying_attributes: vec![attribute("service.name", &"s".repeat(300))],
             non_identifying_attributes: others,
         };
-        let (whole, cut) = split(&description);
+        let (kept_keys, cut) = split(&description);
         for key in ["env", "service.name", "zone"] {
-            assert!(whole.iter().any(|found| found == key), "{key}: {whole:?}");
+            assert!(
+                kept_keys.iter().any(|found| found == key),
+                "{key}: {kept_keys:?}"
+            );
         }
-        assert!(whole.len() > 10 && cut.len() > 5, "{whole:?} {cut:?}");
+        assert!(
+            kept_keys.len() > 10 && cut.len() > 5,
+            "{kept_keys:?} {cut:?}"
+        );
     }
 }

@@ -27,10 +27,10 @@ pub fn record(
     let last = state.session.last_sequence();
     let is_consecutive =
         sequence.is_some() && last.and_then(|last| last.checked_add(1)) == sequence;
-    let before = std::mem::replace(&mut state.last_connection, source.connection());
-    if is_consecutive && before == source.connection() {
+    let previous_connection = std::mem::replace(&mut state.last_connection, source.connection());
+    if is_consecutive && previous_connection == source.connection() {
         let silent_ms = match state.last_seen_ms {
-            0 => away_ms(server, uid),
+            0 => estimate_silence_ms(server, uid),
             last_seen_ms => now_ms.saturating_sub(last_seen_ms),
         };
         state.intervals.record(silent_ms);
@@ -38,16 +38,16 @@ pub fn record(
     state.last_seen_ms = now_ms;
     state.alive_ms = now_ms;
     state.seen_wall_ms = wall_ms;
-    state.empty_messages = state
-        .empty_messages
+    state.heartbeat_count = state
+        .heartbeat_count
         .saturating_add(u8::from(kind == MessageKind::Heartbeat));
-    state.heartbeats = source.transport() == Transport::Http
-        || state.empty_messages >= 2
+    state.expects_heartbeats = source.transport() == Transport::Http
+        || state.heartbeat_count >= 2
         || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
 }
 
-/// Estimates the silence of an agent whose session was released as lost; 0 for other agents.
-fn away_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
+/// Estimates how long an agent has been silent if its session was released as lost. Returns 0 for other agents.
+fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let view = server.consensus.view();
     let released = view
         .fleet
@@ -55,6 +55,7 @@ fn away_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
         .and_then(|record| record.released);
     let lost = released.filter(|released| released.reason == ReleaseReason::Lost);
     lost.map_or(0, |released| {
+        // A silent agent's session is released after two heartbeat windows.
         let waited_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
         let since_ms = server
             .consensus
@@ -73,7 +74,7 @@ pub fn record_pong(server: &AgentServer, agent: &Agent, connection: ConnectionKe
             state.alive_ms = now_ms;
         }
         // Pongs keep an agent from going stale only if no heartbeats are expected.
-        if is_linked && !state.heartbeats {
+        if is_linked && !state.expects_heartbeats {
             state.last_seen_ms = now_ms;
         }
     });

@@ -1,8 +1,9 @@
-//! Maintains this node's liveness lease and epoch.
+//! Maintains this node's liveness lease, which it must renew to remain the owner of its agents, and its epoch, a number
+//! that grows each time the node registers with the cluster.
 //!
-//! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the
-//! TTL in boot time from before it sent the renewal, so it stops acting before the fleet considers
-//! the lease expired. A node that was declared dead registers a new epoch and reclaims its
+//! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the TTL on its monotonic
+//! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and instructions before
+//! the cluster considers the lease expired. A node that was declared dead registers a new epoch and reclaims its
 //! connected agents.
 
 use std::sync::Arc;
@@ -30,11 +31,11 @@ const NEVER_EXPIRES: u64 = u64::MAX;
 /// The number of renewals per TTL. Three in a row may be lost.
 const RENEWALS_PER_TTL: u32 = 4;
 
-/// A renewal waits for the leader's next entry, which comes twice a second.
+/// The minimum timeout of a renewal. The leader commits renewals only twice a second.
 const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The delay after a failed renewal or registration.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Renews this node's lease through the leader.
 pub trait LeaseRenewer: Send + Sync + 'static {
@@ -89,7 +90,7 @@ impl LocalLiveness {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Whether the node may act at this boot time.
+    /// Whether the lease is valid at this boot time, so that the node may send offers and instructions.
     pub fn may_act(&self, now_ms: u64) -> bool {
         now_ms < self.until_ms.load(Ordering::Acquire)
     }
@@ -99,14 +100,14 @@ impl LocalLiveness {
         self.until_ms.load(Ordering::Acquire) == NEVER_EXPIRES
     }
 
-    /// Triggers a lease check after a proposal from `epoch` was fenced.
+    /// Triggers a lease check after a proposal from `epoch` was rejected because that epoch has ended.
     pub fn recheck(&self, epoch: Epoch) {
         if self.epoch() == epoch {
             self.wake.notify_one();
         }
     }
 
-    fn renewed(&self, sent: RenewalStart, ttl_ms: u64) {
+    fn record_renewal(&self, sent: RenewalStart, ttl_ms: u64) {
         let mut lease = self.lease.lock();
         lease.answered(sent, ttl_ms);
         self.until_ms
@@ -124,12 +125,12 @@ impl LocalLiveness {
         self.until_ms.store(0, Ordering::Release);
     }
 
-    fn begin(&self, epoch: Epoch) {
+    fn set_epoch(&self, epoch: Epoch) {
         self.epoch.store(epoch.0, Ordering::Release);
     }
 }
 
-fn ms(duration: Duration) -> u64 {
+fn to_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -139,7 +140,8 @@ fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
     members.copied().all(|member| member == node) && fleet.nodes().all(|record| record.id == node)
 }
 
-/// Whether the epoch has ended. This is final, even if the local fleet lags behind.
+/// Whether the epoch has ended. An ended epoch never resumes, so `true` is reliable even if this node's copy of the
+/// fleet is outdated.
 fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet
         .node(node)
@@ -150,13 +152,13 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut could_act = false;
     loop {
-        let ended_ms = server.liveness.until_ms.load(Ordering::Acquire);
+        let previous_expiry_ms = server.liveness.until_ms.load(Ordering::Acquire);
         let checked = tokio::select! {
             checked = check_lease(&server) => checked,
             () = stop.cancelled() => return,
         };
-        // After a gap between two leases, deferred work has to be woken.
-        could_act &= !server.may_act() || server.clock.boot_ms() < ended_ms;
+        // If the lease expired before it was renewed, treat it as lost and regained, which wakes the deferred work.
+        could_act &= !server.may_act() || server.clock.boot_ms() < previous_expiry_ms;
         let pause = match checked {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
@@ -169,13 +171,13 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 Duration::ZERO
             }
         };
-        could_act = handle_transition(&server, could_act);
+        could_act = handle_lease_change(&server, could_act);
         let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
         // Retry quickly while there is no valid lease.
         let pause = if could_act {
             pause
         } else {
-            pause.min(RETRY_PAUSE)
+            pause.min(RETRY_DELAY)
         };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -200,7 +202,7 @@ async fn wait_for_expiry(server: &AgentServer, until_ms: u64) {
 
 /// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
 /// may act.
-fn handle_transition(server: &AgentServer, could_act: bool) -> bool {
+fn handle_lease_change(server: &AgentServer, could_act: bool) -> bool {
     let can_act = server.may_act();
     match (could_act, can_act) {
         (false, true) => server.changes.check_all(),
@@ -243,8 +245,8 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
             let view = server.consensus.view();
             let granted = view.fleet.liveness(server.proposer.node);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
-            let ttl_ms = ms(liveness.ttl);
-            liveness.renewed(sent, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
+            let ttl_ms = to_millis(liveness.ttl);
+            liveness.record_renewal(sent, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
             LeaseCheck::Current
         }
         Ok(Ok(false)) => LeaseCheck::Fenced,
@@ -266,15 +268,16 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
     server.liveness.invalidate();
     server.batches.suspend();
     // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
-    let origin = origin::of_node_once(server.proposer.node, server.entropy.bytes());
+    let origin = origin::of_node_idempotent(server.proposer.node, server.entropy.bytes());
     let epoch = loop {
         if let Some(epoch) = register(&server.consensus, server.proposer.node, &origin).await {
             break epoch;
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     };
-    // First reject further grants of the old epoch, then clear the existing ones.
-    server.liveness.begin(epoch);
+    // Set the epoch first, so that claims granted in the old epoch are rejected from now on. Then end the sessions that
+    // were already granted.
+    server.liveness.set_epoch(epoch);
     claims::clear_fences(server).await;
     let dropped = server.batches.resume(epoch);
     claims::request_full_states(server, dropped);

@@ -1,12 +1,13 @@
 //! Serves the agents connected to this node: ownership, sessions, reports and deliveries.
 //!
-//! Transports pass messages to [`connection`], and [`exchange`] runs them through the pure session
-//! of `ampora_proto`. [`ownership`] decides when to claim and release an agent.
-//! [`batches`] proposes claims, releases and reports. [`reconcile`] and
-//! [`delivery`] pass configurations and instructions from the fleet to sessions, and [`timers`]
-//! handles their deadlines.
+//! Transports pass messages to [`connection`], and [`exchange`] runs them through the session state machine of
+//! `ampora_proto`. Only one node owns an agent at a time; [`ownership`] decides when this node claims and releases it.
+//! [`batches`] proposes claims, releases and reports to the replicated log. [`reconcile`] and [`delivery`] pass
+//! configurations and instructions from the replicated state (the fleet) to sessions, and [`timers`] handles their
+//! deadlines.
 //!
-//! [`server::AgentServer`] only holds state, and none of its parts refers back to it. Free functions drive it.
+//! [`server::AgentServer`] only holds state, and none of its parts refers back to it. The logic is in free functions
+//! that take the server as an argument.
 
 pub mod agent;
 pub mod agent_types;

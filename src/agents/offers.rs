@@ -1,4 +1,5 @@
-//! A size-limited LRU cache of encoded offers, so that each version is read and encoded only once.
+//! A size-limited LRU cache of encoded offers (the messages that send a configuration to an agent), so that each
+//! version is read and encoded only once.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +25,7 @@ pub type LoadedOffer = Result<Bytes, Arc<OfferError>>;
 #[derive(Debug, Default)]
 pub struct OfferCache {
     cached: Mutex<OfferLru>,
-    /// Loads in progress. All sockets ask for a new version at the same time, and share one result.
+    /// Loads in progress. Many sockets request a new version at the same time, so they share one load.
     loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<LoadedOffer>>>>,
 }
 
@@ -32,14 +33,14 @@ pub struct OfferCache {
 struct OfferLru {
     by_hash: BTreeMap<ConfigHash, (Bytes, u64)>,
     by_use: BTreeMap<u64, ConfigHash>,
-    uses: u64,
+    use_counter: u64,
     bytes: usize,
 }
 
 /// Why an offer cannot be made.
 #[derive(Debug, thiserror::Error)]
 pub enum OfferError {
-    /// The rows cannot be read.
+    /// The body cannot be read from the store.
     #[error("cannot read the body of configuration {0}")]
     Read(ConfigHash, #[source] io::Error),
     /// The version has been deleted.
@@ -48,7 +49,7 @@ pub enum OfferError {
     /// The stored body cannot be decoded.
     #[error("the body of configuration {0} is damaged")]
     Damaged(ConfigHash, #[source] ampora_proto::config::FilesError),
-    /// Replacing the variables does not give the files that were assigned.
+    /// Replacing the variables does not produce the files that were assigned.
     #[error("configuration {0} cannot be rendered as it was assigned")]
     Rendering(ConfigHash),
 }
@@ -94,11 +95,11 @@ impl OfferCache {
 
 impl OfferLru {
     fn find(&mut self, hash: ConfigHash) -> Option<Bytes> {
-        let (offer, used) = self.by_hash.get_mut(&hash)?;
-        self.by_use.remove(used);
-        self.uses += 1;
-        *used = self.uses;
-        self.by_use.insert(self.uses, hash);
+        let (offer, last_use) = self.by_hash.get_mut(&hash)?;
+        self.by_use.remove(last_use);
+        self.use_counter += 1;
+        *last_use = self.use_counter;
+        self.by_use.insert(self.use_counter, hash);
         Some(offer.clone())
     }
 
@@ -106,10 +107,10 @@ impl OfferLru {
         if self.by_hash.contains_key(&hash) {
             return;
         }
-        self.uses += 1;
+        self.use_counter += 1;
         self.bytes += offer.len();
-        self.by_use.insert(self.uses, hash);
-        self.by_hash.insert(hash, (offer, self.uses));
+        self.by_use.insert(self.use_counter, hash);
+        self.by_hash.insert(hash, (offer, self.use_counter));
         while self.bytes > CACHE_BYTES_MAX {
             let Some((_, oldest)) = self.by_use.pop_first() else {
                 return;

@@ -1,4 +1,4 @@
-//! Encodes replies and pushes, and records them once they are written.
+//! Encodes messages to agents, and records the offers and instructions in them once they are written to the transport.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +14,19 @@ use super::agent::Agent;
 use super::server::AgentServer;
 use crate::telemetry::names;
 
-/// The retry delay for an agent above a limit: the protocol's recommended minimum (C-304).
-const REFUSED_RETRY: Duration = Duration::from_secs(30);
+/// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
+/// (C-304).
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
 
 /// The error message for agents above `agents.max`.
-pub const AGENTS_MAX: &str = "the cluster has reached its agent limit (agents.max)";
+pub const AGENT_LIMIT_ERROR: &str = "the cluster has reached its agent limit (agents.max)";
 
 /// An encoded reply or push.
 #[derive(Debug)]
 pub struct EncodedMessage {
     /// The bytes, framed for the transport.
     pub bytes: Bytes,
-    /// The bookkeeping to do after the write.
+    /// The receipt to pass to [`record_written`] after the bytes have been written.
     pub written: Option<WriteReceipt>,
     /// Whether the agent's message was skipped because another node won the claim.
     pub not_processed: bool,
@@ -51,7 +52,9 @@ pub async fn build(
     let mut body = None;
     if let Some(hash) = outgoing.offer {
         match server.offers.get(ConfigHash(hash), &server.consensus).await {
-            Ok(encoded) if fits(server, &outgoing.message, &encoded) => body = Some(encoded),
+            Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => {
+                body = Some(encoded)
+            }
             Ok(encoded) => {
                 outgoing.offer = None;
                 agent.with(|state| state.session.offer_discarded(hash));
@@ -70,11 +73,11 @@ pub async fn build(
             }
         }
     }
-    framed(agent, transport, outgoing, body.as_ref())
+    frame_message(agent, transport, outgoing, body.as_ref())
 }
 
 /// Frames a message for its transport.
-pub(super) fn framed(
+pub(super) fn frame_message(
     agent: &Arc<Agent>,
     transport: Transport,
     outgoing: Outgoing,
@@ -97,22 +100,22 @@ pub(super) fn framed(
     }
 }
 
-fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
+fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
     frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
 }
 
 /// Records that a message was completely handed to its transport.
-pub fn written(server: &AgentServer, written: WriteReceipt) {
+pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let now_ms = server.clock.boot_ms();
-    let agent = &written.agent;
+    let agent = &receipt.agent;
     agent.with(|state| {
-        state.session.written(written.offer, &written.marks, now_ms);
-        if let Some(hash) = written.offer {
+        state.session.written(receipt.offer, &receipt.marks, now_ms);
+        if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now_ms)));
         }
         server.schedule(agent.uid, state.session.poll_timeout());
     });
-    let Some(hash) = written.offer else { return };
+    let Some(hash) = receipt.offer else { return };
     let update = AgentUpdate {
         sent_hash: Some(ConfigHash(hash)),
         ..AgentUpdate::default()
@@ -144,11 +147,16 @@ pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Encod
     }
 }
 
-/// Builds the refusal for an agent above a limit. The delay has jitter, so that refused agents do
-/// not all retry at once.
-pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
-    let spread = Duration::from_millis(server.entropy.number() % 30_000);
-    let retry_after = u64::try_from((REFUSED_RETRY + spread).as_nanos()).unwrap_or(u64::MAX);
+/// Builds the reply to an agent that is refused because a limit is reached. The delay has jitter, so that refused
+/// agents do not all retry at once.
+pub fn unavailable_reply(
+    server: &AgentServer,
+    uid: InstanceUid,
+    text: &str,
+) -> wire::ServerToAgent {
+    let jitter_delay = Duration::from_millis(server.entropy.number() % 30_000);
+    let retry_after =
+        u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::Unavailable,

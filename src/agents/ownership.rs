@@ -1,7 +1,9 @@
 //! The state machine that decides whether this node owns an agent.
 //!
-//! Events go in and actions come out. The machine has no lock, clock or I/O. [`super::transitions`] carries out the
-//! actions of an event under the agent's lock, so other tasks never see half of a transition.
+//! A node becomes the owner by proposing a claim to the replicated log. A granted claim has a fence: a number that
+//! grows with each new owner, so that operations of earlier owners can be rejected. The machine takes events and
+//! returns actions. It has no lock, clock or I/O. [`super::transitions`] carries out the actions of an event under the
+//! agent's lock, so other tasks never see half of a transition.
 //!
 //! ```text
 //! Unowned ── ClaimWanted, if connected ──▶ Claiming ── Granted, if still connected ──▶ Owned
@@ -24,7 +26,7 @@ pub struct Ownership {
     connection: Option<ConnectionKey>,
     /// The socket that the agent used before another node took the session. It may still be active.
     displaced: Option<ConnectionKey>,
-    /// Whether the session relies on a fleet record.
+    /// Whether the session assumes that the fleet already has a record of the agent.
     has_record: bool,
 }
 
@@ -42,7 +44,7 @@ pub enum OwnershipEvent {
     Connected(ConnectionKey),
     /// The agent has left this connection, which may not be its current one.
     Disconnected(ConnectionKey, ReleaseReason),
-    /// This node should own the agent if it is connected.
+    /// This node should claim the agent, provided that the agent is connected.
     ClaimWanted,
     /// The pending claim was granted in the current epoch.
     Granted(Grant),
@@ -50,7 +52,7 @@ pub enum OwnershipEvent {
     ClaimFailed,
     /// The pending claim was granted, but another node has taken the session since.
     ClaimOvertaken(Takeover),
-    /// The log has ended the session with this fence, which may be an earlier one.
+    /// A log entry has ended the session with this fence, which may not be the current session.
     SessionEnded(Fence, SessionEnd),
     /// Another node claimed the agent while this node was considered dead.
     OwnedElsewhere(Takeover),
@@ -69,7 +71,7 @@ pub struct Grant {
     pub reported: bool,
 }
 
-/// How another node came to own the agent.
+/// The reason why another node now owns the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Takeover {
     /// The agent has probably reconnected to that node.
@@ -83,7 +85,7 @@ pub enum Takeover {
 pub enum SessionEnd {
     /// Another node owns the agent.
     Taken(Takeover),
-    /// Another node took the session and no longer has it.
+    /// Another node took the session and has since lost or released it, so the agent has no owner.
     Vacant,
     /// The agent's record was deleted.
     Forgotten,
@@ -94,7 +96,7 @@ pub enum SessionEnd {
 pub enum OwnershipAction {
     /// Propose a claim, and answer with exactly one of `Granted`, `ClaimFailed` and `ClaimOvertaken`.
     Claim,
-    /// Stop holding back the reports that arrived during the claim.
+    /// The claim is no longer pending: allow the reports that arrived in the meantime to be proposed.
     SettleClaim,
     /// Record the start of the session, and start sending offers and instructions.
     Begin(Fence),
@@ -195,16 +197,16 @@ impl Ownership {
             Event::ClaimWanted => self.claim(&mut actions),
             Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken(_)
                 if !self.is_claiming() => {}
-            Event::Granted(grant) => self.accept(grant, &mut actions),
-            Event::ClaimFailed => self.settle(&mut actions),
+            Event::Granted(grant) => self.accept_grant(grant, &mut actions),
+            Event::ClaimFailed => self.settle_claim(&mut actions),
             Event::ClaimOvertaken(takeover) => {
-                self.settle(&mut actions);
-                self.give_up(takeover, &mut actions);
+                self.settle_claim(&mut actions);
+                self.yield_to_other_node(takeover, &mut actions);
             }
             Event::SessionEnded(fence, end) => self.end_session(fence, end, &mut actions),
-            // A pending claim finds the other owner by itself.
+            // A pending claim detects the other owner itself, and a disconnected agent needs no action.
             Event::OwnedElsewhere(_) if self.is_claiming() || !self.is_connected() => {}
-            Event::OwnedElsewhere(takeover) => self.give_up(takeover, &mut actions),
+            Event::OwnedElsewhere(takeover) => self.yield_to_other_node(takeover, &mut actions),
             Event::EpochEnded => {
                 // A pending claim is proposed again in the next epoch.
                 if self.is_owned() && !mutants::is_active(Mutant::FenceSurvivesEpoch) {
@@ -229,18 +231,18 @@ impl Ownership {
         }
     }
 
-    fn settle(&mut self, actions: &mut Vec<Action>) {
+    fn settle_claim(&mut self, actions: &mut Vec<Action>) {
         self.phase = Phase::Unowned;
         if !mutants::is_active(Mutant::ClaimUnsettled) {
             actions.push(Action::SettleClaim);
         }
     }
 
-    fn accept(&mut self, grant: Grant, actions: &mut Vec<Action>) {
+    fn accept_grant(&mut self, grant: Grant, actions: &mut Vec<Action>) {
         if !self.is_connected() {
             actions.push(Action::DiscardReports);
         }
-        self.settle(actions);
+        self.settle_claim(actions);
         if std::mem::replace(&mut self.has_record, true) && grant.created {
             // The record on which the session relied was deleted.
             actions.extend([Action::ResetBaseline, Action::RequestFullState]);
@@ -289,7 +291,7 @@ impl Ownership {
         self.phase = Phase::Unowned;
         actions.push(Action::RecordEnd(fence, end));
         match end {
-            SessionEnd::Taken(takeover) => self.give_up(takeover, actions),
+            SessionEnd::Taken(takeover) => self.yield_to_other_node(takeover, actions),
             SessionEnd::Vacant => {
                 actions.push(Action::RequestFullState);
                 self.claim(actions);
@@ -301,8 +303,8 @@ impl Ownership {
         }
     }
 
-    /// Leaves the agent to another node.
-    fn give_up(&mut self, takeover: Takeover, actions: &mut Vec<Action>) {
+    /// Stops serving the agent, because another node owns it.
+    fn yield_to_other_node(&mut self, takeover: Takeover, actions: &mut Vec<Action>) {
         self.phase = Phase::Unowned;
         actions.extend([
             Action::ResetLastReported,

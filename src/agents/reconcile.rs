@@ -13,11 +13,11 @@ use super::{claims, desired};
 /// The number of agents processed before yielding, which takes a few hundred microseconds.
 const AGENTS_PER_YIELD: usize = 256;
 
-/// Runs until `stop`.
+/// Applies changes of the fleet to this node's sessions until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
         let (agents, moved) = tokio::select! {
-            taken = server.changes.next_desired() => taken,
+            changes = server.changes.next_desired() => changes,
             () = stop.cancelled() => return,
         };
         for (uid, fence) in moved {
@@ -34,24 +34,24 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 let Some(agent) = server.registry.get(*uid) else {
                     continue;
                 };
-                // Installing a snapshot produces no effects for lost sessions.
+                // Installing a snapshot does not report which sessions this node has lost, so check each one.
                 if let Some(fence) = agent.fence()
                     && !has_session(&view.fleet, *uid, fence)
-                    // The grant may be newer than `view`.
+                    // The session may have been granted after `view` was taken, so check a fresh view too.
                     && !has_session(&server.consensus.view().fleet, *uid, fence)
                 {
                     claims::session_moved(&server, *uid, fence);
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
-                // A rollout clears failures before it retries them, and this view may already contain the retry.
-                // Clearing a failure after the retry would repeat the offer.
+                // A rollout clears an agent's failure before it offers the version again, and this view may already
+                // contain that retry. Clear failures first, or the offer would be sent twice.
                 clear_failures(&server);
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
                 let deadline_ms = agent.with(|state| {
-                    let is_unassigned = desired::choose(&view.fleet, record, state);
+                    let is_unassigned = desired::update_session(&view.fleet, record, state);
                     is_unassigned
                         .then(|| state.session.poll_timeout())
                         .flatten()
@@ -74,7 +74,7 @@ fn clear_failures(server: &AgentServer) {
     }
 }
 
-/// Whether the fleet has the session of an agent under this fence.
+/// Whether the agent's session in the fleet has this fence.
 fn has_session(fleet: &Fleet, uid: InstanceUid, fence: Fence) -> bool {
     let session = fleet.agent_record(uid).and_then(|record| record.session);
     session.is_some_and(|session| session.fence == fence)

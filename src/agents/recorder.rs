@@ -1,13 +1,14 @@
 //! Records history events: the start and end of sessions, and reports that differ from the last
 //! one.
 //!
-//! A report is compared by hash with the last one recorded in this session, because the fleet
-//! record lags behind and omits details. The first report of each kind is compared with the record,
-//! so a reconnecting agent that repeats its state adds no events.
+//! A report is compared by hash with the last one recorded in this session, because the agent's record in the
+//! replicated state (the fleet record) lags behind and omits details. The first report of each kind is compared with
+//! the record, so a reconnecting agent that repeats its state adds no events.
 //!
-//! Every event carries the fence of its session. While a claim is pending, the newest report of
-//! each kind is held. It is recorded after the start of the session, with its original time. If the
-//! agent disconnects first, held reports are dropped and its full state is requested later.
+//! Every event carries the fence of its session, a number that grows with each new owner. The fence is unknown while
+//! this node's claim of the agent is pending, so the newest report of each kind is held back. It is recorded after the
+//! start of the session, with its original time. If the agent disconnects first, held reports are dropped and its full
+//! state is requested later.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
@@ -32,13 +33,13 @@ use crate::history::queue::{EventReservation, PendingEvent};
 use crate::telemetry::history::DropReason;
 
 /// The number of event kinds that come from reports.
-const KINDS: usize = 5;
+const REPORT_KINDS: usize = 5;
 
 /// The hashes of an agent's last recorded reports.
 #[derive(Debug, Default)]
 pub struct LastReported {
     /// Indexed by [`index_of`]; `None` means that the fleet record is the baseline.
-    hashes: [Option<NonZeroU64>; KINDS],
+    hashes: [Option<NonZeroU64>; REPORT_KINDS],
     /// Reports held until a claim is granted; usually `None`.
     #[expect(
         clippy::box_collection,
@@ -63,7 +64,7 @@ struct ReportDigest {
     /// The hash of everything except timestamps and progress.
     full: NonZeroU64,
     /// The hash of the fields that a fleet record stores.
-    brief: u64,
+    summary: u64,
 }
 
 impl LastReported {
@@ -77,10 +78,10 @@ impl LastReported {
         self.hashes = Default::default();
     }
 
-    /// Treats the next report of each kind as a change. Used when a claim carried the first report, which puts the
-    /// record ahead of history.
+    /// Treats the next report of each kind as a change. Used when a claim included the first report: the fleet record
+    /// then has data that history still lacks.
     pub fn treat_all_as_changed(&mut self) {
-        self.hashes = [Some(NonZeroU64::MIN); KINDS];
+        self.hashes = [Some(NonZeroU64::MIN); REPORT_KINDS];
     }
 
     /// Makes the report the new baseline and returns whether it differs from the old one.
@@ -91,28 +92,28 @@ impl LastReported {
         };
         match before.replace(digest.full) {
             Some(before) => before != digest.full,
-            None => record.is_none_or(|record| brief_hash(record, digest.kind) != digest.brief),
+            None => record.is_none_or(|record| summary_hash(record, digest.kind) != digest.summary),
         }
     }
 
     /// Whether the report equals the last one of its kind.
     fn is_repeated(&self, digest: ReportDigest) -> bool {
-        let pending = self.held.iter().flat_map(|pending| pending.iter());
-        let pending = pending.map(|pending| pending.digest);
-        let before = pending.rev().find(|pending| pending.kind == digest.kind);
+        let held = self.held.iter().flat_map(|reports| reports.iter());
+        let digests = held.map(|report| report.digest);
+        let before = digests.rev().find(|held| held.kind == digest.kind);
         let recorded = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
         before.map(|before| before.full).or_else(recorded) == Some(digest.full)
     }
 
     /// Holds a report until the fence of its session is known.
     fn hold(&mut self, report: HeldReport) {
-        let pending = self.held.get_or_insert_default();
-        let before = pending.len();
-        pending.retain(|pending| pending.digest.kind != report.digest.kind);
-        if pending.len() < before {
+        let held = self.held.get_or_insert_default();
+        let count_before = held.len();
+        held.retain(|earlier| earlier.digest.kind != report.digest.kind);
+        if held.len() < count_before {
             DropReason::Superseded.count(1);
         }
-        pending.push(report);
+        held.push(report);
     }
 }
 
@@ -145,10 +146,10 @@ pub(super) fn record_connected(
         at_ms,
         AgentEvent::Connected { transport },
     );
-    let pending = state.last_reported.held.take();
-    for pending in pending.into_iter().flat_map(|pending| *pending) {
-        if state.last_reported.update(pending.digest, record) {
-            record_event(server, uid, fence, pending.at_ms, pending.event);
+    let held = state.last_reported.held.take();
+    for report in held.into_iter().flat_map(|reports| *reports) {
+        if state.last_reported.update(report.digest, record) {
+            record_event(server, uid, fence, report.at_ms, report.event);
         }
     }
 }
@@ -172,7 +173,7 @@ pub(super) fn record_disconnected(
     );
 }
 
-/// Records the end of the sessions that retention released because their owner died.
+/// Records the end of the sessions that the retention task released because their owner was declared dead.
 ///
 /// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
 pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retention) {
@@ -238,24 +239,24 @@ pub(super) fn record_report(
                 }
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(digest) {
                 let event = event();
-                if let Some(held) = server.history.reserve(&event) {
+                if let Some(reservation) = server.history.reserve(&event) {
                     state.last_reported.hold(HeldReport {
                         digest,
                         at_ms,
                         event,
-                        _reservation: held,
+                        _reservation: reservation,
                     });
                 }
             }
         };
         record_description(report, update, record, capabilities, &mut observe);
         if let (Some(tree), Some(body)) = (&report.health, &encoded.health) {
-            let brief = update.health.as_ref().map(|health| {
+            let summary = update.health.as_ref().map(|health| {
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
             let digest =
-                ReportDigest::new(EventKind::Health, hash_health(tree), brief.unwrap_or(0));
+                ReportDigest::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
             observe(digest, &|| AgentEvent::Health(body.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
@@ -279,9 +280,9 @@ pub(super) fn record_report(
                 body: body.clone(),
             });
         }
-        if let (Some(statuses), Some(sum)) = (&report.package_statuses, &update.packages) {
+        if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
             let full = hash_packages(statuses);
-            let digest = ReportDigest::new(EventKind::Packages, full, hash_counts(sum));
+            let digest = ReportDigest::new(EventKind::Packages, full, hash_counts(aggregate));
             observe(digest, &|| {
                 AgentEvent::Packages(statuses.encode_to_vec().into())
             });
@@ -315,18 +316,18 @@ fn record_description(
 }
 
 impl ReportDigest {
-    fn new(kind: EventKind, full: u64, brief: u64) -> Self {
+    fn new(kind: EventKind, full: u64, summary: u64) -> Self {
         Self {
             kind,
             full: NonZeroU64::new(full).unwrap_or(NonZeroU64::MIN),
-            brief,
+            summary,
         }
     }
 }
 
-/// Computes the `brief` hash from a fleet record; 0 if the record has no such data.
-fn brief_hash(record: &AgentRecord, kind: EventKind) -> u64 {
-    let brief = match kind {
+/// Computes the `summary` hash from a fleet record; 0 if the record has no such data.
+fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
+    let summary = match kind {
         EventKind::Connected | EventKind::Disconnected => None,
         EventKind::Health => record.health.as_ref().map(|health| {
             let texts = (&*health.status, &*health.last_error);
@@ -341,7 +342,7 @@ fn brief_hash(record: &AgentRecord, kind: EventKind) -> u64 {
         EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
         EventKind::Packages => record.packages.as_ref().map(hash_counts),
     };
-    brief.unwrap_or(0)
+    summary.unwrap_or(0)
 }
 
 fn hash(value: &impl Hash) -> u64 {
@@ -366,7 +367,8 @@ fn hash_description(description: &Description, capabilities: u64) -> u64 {
     hasher.finish()
 }
 
-/// Hashes a status. The error only counts for a failure, because the record keeps it afterwards.
+/// Hashes a status. The error is included only for a failure, because the fleet record still stores it after a later
+/// status.
 fn hash_status(config: &ConfigReport) -> u64 {
     let error = match config.status {
         ConfigStatus::Failed => &*config.error,
@@ -375,13 +377,13 @@ fn hash_status(config: &ConfigReport) -> u64 {
     hash(&(&config.hash, config.status as u8, error))
 }
 
-fn hash_counts(sum: &PackageAggregate) -> u64 {
+fn hash_counts(aggregate: &PackageAggregate) -> u64 {
     let PackageAggregate {
         offered_hash,
         installed,
         pending,
         failed,
-    } = sum;
+    } = aggregate;
     hash(&(offered_hash, installed, pending, failed))
 }
 

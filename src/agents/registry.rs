@@ -29,9 +29,10 @@ pub struct Presence {
     pub connected: bool,
     /// The transport in use.
     pub transport: Transport,
-    /// Wall time of its last message.
+    /// The wall time of the agent's last message.
     pub seen_wall_ms: u64,
-    /// The time since its last sign of life, scaled down for an agent that polls rarely.
+    /// The time since the agent was last seen. For an agent that polls rarely, it is scaled down so that it can be
+    /// compared with the configured heartbeat window.
     pub silent_ms: u64,
     /// Whether heartbeats are expected.
     pub heartbeats: bool,
@@ -47,7 +48,7 @@ impl Default for Registry {
 
 impl Registry {
     fn shard(&self, uid: InstanceUid) -> &Shard {
-        // Version 7 UUIDs start with a timestamp, so use the last byte.
+        // Version 7 UUIDs start with a timestamp, so the last byte is more evenly distributed than the first.
         &self.shards[usize::from(uid.as_bytes()[15]) % SHARDS]
     }
 
@@ -74,11 +75,14 @@ impl Registry {
     /// Removes the agent if `is_idle` returns `true` under its lock.
     pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&ConnectionState) -> bool) {
         let mut shard = self.shard(uid).write();
-        let mark = |state: &mut ConnectionState| {
+        let mark_if_idle = |state: &mut ConnectionState| {
             state.is_removed = is_idle(state);
             state.is_removed
         };
-        if shard.get(&uid).is_some_and(|agent| agent.with(mark)) {
+        if shard
+            .get(&uid)
+            .is_some_and(|agent| agent.with(mark_if_idle))
+        {
             shard.remove(&uid);
         }
     }
@@ -115,7 +119,7 @@ impl Registry {
                 silent_ms: state
                     .intervals
                     .relative_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
-                heartbeats: state.heartbeats,
+                heartbeats: state.expects_heartbeats,
             }
         }))
     }

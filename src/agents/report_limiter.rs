@@ -1,8 +1,8 @@
-//! Rate limits the reports that this node proposes.
+//! Limits the rate at which this node proposes agents' reports to the replicated log.
 //!
-//! Each agent has at most one pending report, so throttling delays reports without growing a queue.
-//! A reserve lets the reports of a rollout pass at the speed of the log, while a fleet that reports without pause
-//! stays limited.
+//! Each agent has at most one pending report, so throttling delays reports without growing a queue. A slowly refilling
+//! reserve allows bursts, such as the reports caused by a rollout. Agents that report continuously use up the reserve
+//! and are then limited to the sustained rate.
 
 use super::budget::TokenBucket;
 
@@ -15,7 +15,8 @@ const BYTES_PER_SECOND: u32 = 1024 * 1024;
 /// The time in which an empty reserve refills.
 const RESERVE_MS: u64 = 600_000;
 
-/// The refill time of one update. The reserve holds 300 000 updates: three for each of 100 000 agents.
+/// The time in which the reserve regains one update. The reserve holds 300 000 updates: three for each of 100 000
+/// agents.
 const RESERVE_MS_PER_UPDATE: u64 = 2;
 
 /// The bytes that refill per millisecond. The reserve holds about 77 MB.
@@ -41,7 +42,7 @@ impl Default for ReportLimiter {
 }
 
 impl ReportLimiter {
-    /// Whether another report may be proposed. The reserve counts only if `may_burst` is set.
+    /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
     pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
         self.is_within_rate(now_ms)
             || may_burst && self.reserve_full_ms.saturating_sub(now_ms) < RESERVE_MS
@@ -51,7 +52,7 @@ impl ReportLimiter {
         self.updates.has(1, now_ms) && self.bytes.has(1, now_ms)
     }
 
-    /// Charges a report to the budget. It may be larger than the remaining bytes.
+    /// Charges a report to the budget. The report may be larger than the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now_ms: u64) {
         if !self.is_within_rate(now_ms) {
             let cost_ms = (bytes as u64)
@@ -87,7 +88,9 @@ mod tests {
     #[test]
     fn reserve_allows_one_burst_and_refills_slowly() {
         let mut limiter = ReportLimiter::default();
+        // One second of the sustained rate (2 000), plus the whole reserve (300 000).
         assert_eq!(send_until_limited(&mut limiter, 100, 0, true), 302_000);
+        // A second later, the reserve has regained only 500 updates.
         assert_eq!(send_until_limited(&mut limiter, 100, 1_000, true), 2_500);
         assert_eq!(
             send_until_limited(&mut limiter, 4096, 10 * RESERVE_MS, true),

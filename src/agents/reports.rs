@@ -1,4 +1,4 @@
-//! Merges and throttles each agent's updates before they are proposed.
+//! Merges and throttles each agent's updates before they are proposed to the replicated log.
 //!
 //! The first update is due immediately. Later ones are merged and, unless urgent, proposed at most
 //! every five seconds, so that crash-looping agents cannot flood the log.
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
 
-/// The minimum interval between updates of fields that affect decisions.
-const DECIDING_INTERVAL_MS: u64 = 5_000;
+/// The minimum interval between updates of fields that the server acts on, such as labels and health.
+const STATE_INTERVAL_MS: u64 = 5_000;
 
 /// The minimum interval between updates that only change text.
 const TEXT_INTERVAL_MS: u64 = 60_000;
@@ -20,7 +20,7 @@ pub struct PendingReports {
     pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
     due: BTreeSet<(u64, InstanceUid)>,
     proposed: BTreeMap<InstanceUid, LastProposed>,
-    /// Agents whose updates are held until their claim is settled.
+    /// Agents whose updates are held until this node's claim of them is granted or has failed.
     held: BTreeSet<InstanceUid>,
     /// The number of proposed but uncommitted updates per agent.
     in_flight: BTreeMap<InstanceUid, u32>,
@@ -31,8 +31,8 @@ struct PendingUpdate {
     /// A failure that a later status has replaced. It is proposed first, so that the fleet records
     /// it.
     failed: Option<ConfigReport>,
-    /// Bad health that was reported before an offer in `update`. It is proposed first, so that a rollout does not
-    /// blame the offer for it.
+    /// Bad health that was reported before an offer in `update`. It is proposed first, so that a rollout does not count
+    /// it as a failure of the offered configuration.
     unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
     due_ms: u64,
@@ -50,13 +50,13 @@ struct LastProposed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     /// The update changes nothing.
-    Nothing,
+    Unchanged,
     /// Only informational text or bodies changed.
     Text,
-    /// A field that affects decisions changed.
-    Deciding,
-    /// Configuration status: an operator waits for it, and the next offer depends on it.
-    Now,
+    /// A field that the server acts on changed.
+    State,
+    /// The update must not wait, for example because the next offer depends on its configuration status.
+    Immediate,
 }
 
 impl PendingReports {
@@ -69,7 +69,8 @@ impl PendingReports {
         record: Option<&AgentRecord>,
         now_ms: u64,
     ) {
-        // An overdue update keeps its place. Otherwise, frequent reports would starve it and hide its delay.
+        // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
+        // its delay would never be measured.
         let earliest_ms = self
             .pending
             .get(&uid)
@@ -77,13 +78,13 @@ impl PendingReports {
         let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
                 self.due.remove(&(earlier.due_ms, uid));
-                let hidden = hidden_failure(&earlier.update, &update);
+                let overwritten = overwritten_failure(&earlier.update, &update);
                 let unhealthy =
                     unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
                 (
-                    hidden.or(earlier.failed),
+                    overwritten.or(earlier.failed),
                     unhealthy,
-                    merged(earlier.update, update),
+                    merge(earlier.update, update),
                 )
             }
             None => (None, None, update),
@@ -91,17 +92,17 @@ impl PendingReports {
         let last = self.proposed.get(&uid);
         let last_ms = last.map(|last| last.at_ms);
         let urgency = if failed.is_some() || turns_unhealthy(&update, record, last) {
-            Urgency::Now
+            Urgency::Immediate
         } else if self.in_flight.contains_key(&uid) {
-            // The record is about to change, so matching it proves nothing.
+            // The record is about to change, so an update that equals it may still be a change.
             urgency(&update, record).max(urgency(&update, None))
         } else {
             urgency(&update, record)
         };
         let due_ms = match (urgency, last_ms) {
-            (Urgency::Nothing, _) => return,
-            (Urgency::Now, _) | (_, None) => earliest_ms,
-            (Urgency::Deciding, Some(last)) => earliest_ms.max(last + DECIDING_INTERVAL_MS),
+            (Urgency::Unchanged, _) => return,
+            (Urgency::Immediate, _) | (_, None) => earliest_ms,
+            (Urgency::State, Some(last)) => earliest_ms.max(last + STATE_INTERVAL_MS),
             (Urgency::Text, Some(last)) => earliest_ms.max(last + TEXT_INTERVAL_MS),
         };
         if !self.held.contains(&uid) {
@@ -117,7 +118,7 @@ impl PendingReports {
     }
 
     /// Takes the update of the agent that has been due longest at `now_ms`.
-    pub fn next_due(&mut self, now_ms: u64) -> Option<(InstanceUid, AgentUpdate)> {
+    pub fn take_next_due(&mut self, now_ms: u64) -> Option<(InstanceUid, AgentUpdate)> {
         let (due_ms, uid) = *self.due.first()?;
         if due_ms > now_ms {
             return None;
@@ -177,12 +178,13 @@ impl PendingReports {
         }
     }
 
-    /// Drops the agent's pending update if `record` already has all of it, as after a claim that included it.
+    /// Drops the agent's pending update if `record` already has all of it, for example because a claim included the
+    /// same report.
     pub fn drop_if_recorded(&mut self, uid: InstanceUid, record: Option<&AgentRecord>) {
         let is_recorded = self.pending.get(&uid).is_some_and(|pending| {
             pending.failed.is_none()
                 && pending.unhealthy.is_none()
-                && urgency(&pending.update, record) == Urgency::Nothing
+                && urgency(&pending.update, record) == Urgency::Unchanged
         });
         if is_recorded && !self.in_flight.contains_key(&uid) {
             self.drop_pending(uid);
@@ -223,11 +225,11 @@ impl PendingReports {
 }
 
 /// Returns the failure in `earlier` that the status of `later` would replace.
-fn hidden_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
+fn overwritten_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
     let failed = earlier.config.as_ref()?;
-    let hidden = failed.status == ConfigStatus::Failed
+    let overwritten = failed.status == ConfigStatus::Failed
         && later.config.as_ref().is_some_and(|config| config != failed);
-    hidden.then(|| failed.clone())
+    overwritten.then(|| failed.clone())
 }
 
 /// Returns the bad health in `earlier`, if `later` records a new offer.
@@ -237,7 +239,7 @@ fn unhealthy_before_offer(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<
 }
 
 /// Merges two updates. Later values replace earlier ones, field by field.
-fn merged(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
+fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
     AgentUpdate {
         description: later.description.or(earlier.description),
         capabilities: later.capabilities.or(earlier.capabilities),
@@ -260,9 +262,9 @@ fn merged(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
 fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     let Some(record) = record else {
         return if update.config.is_some() || update.sent_hash.is_some() {
-            Urgency::Now
+            Urgency::Immediate
         } else {
-            Urgency::Deciding
+            Urgency::State
         };
     };
     let config = &record.config;
@@ -279,13 +281,13 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || recovers_after_offer(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())
     {
-        return Urgency::Now;
+        return Urgency::Immediate;
     }
     let healthy_differs = update
         .health
         .as_ref()
         .is_some_and(|new| record.health.as_ref().map(|old| old.healthy) != Some(new.healthy));
-    let deciding = healthy_differs
+    let state_differs = healthy_differs
         || differs(update.description.as_ref(), Some(&record.description))
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
@@ -299,8 +301,8 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
             update.custom_capabilities.as_ref(),
             Some(&record.custom_capabilities),
         );
-    if deciding {
-        return Urgency::Deciding;
+    if state_differs {
+        return Urgency::State;
     }
     let text_differs = update.health.as_ref().is_some_and(|new| {
         record.health.as_ref().is_none_or(|old| {
@@ -313,7 +315,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     if text_differs {
         Urgency::Text
     } else {
-        Urgency::Nothing
+        Urgency::Unchanged
     }
 }
 
@@ -329,8 +331,8 @@ fn is_new_failure(update: &AgentUpdate, record: &AgentRecord) -> bool {
 
 /// Whether the update turns a healthy agent unhealthy.
 ///
-/// This is urgent, because a rollout must see it before it advances. A flapping agent costs one
-/// extra proposal per interval.
+/// This is urgent, because a rollout must see it before it advances. An agent whose health keeps changing causes only
+/// one extra proposal per interval.
 fn turns_unhealthy(
     update: &AgentUpdate,
     record: Option<&AgentRecord>,
@@ -344,7 +346,8 @@ fn turns_unhealthy(
     was_healthy == Some(true) && is_unhealthy
 }
 
-/// Whether the update ends bad health that began before an offer, which a rollout does not count as a failure.
+/// Whether the update reports the recovery of an agent that was unhealthy before an offer. A rollout does not count
+/// such bad health as a failure.
 ///
 /// This is urgent: if the update waited, a new problem could be merged with it and would not be counted either.
 fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {

@@ -38,7 +38,7 @@ use crate::tasks::Tasks;
 /// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]
 pub struct AgentSettings {
-    /// `opamp.max_message_bytes`, both directions.
+    /// `opamp.max_message_bytes`, which limits both received and sent messages.
     pub message_bytes_max: usize,
     /// `opamp.heartbeat_window_seconds`.
     pub heartbeat_window_ms: u64,
@@ -50,23 +50,23 @@ pub struct AgentSettings {
 
 /// The parts of an [`AgentServer`] that differ between a node, the simulator and tests.
 pub struct ServerParts {
-    /// The log and the fleet.
+    /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
-    /// The clocks.
+    /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,
-    /// Random numbers.
+    /// The source of random numbers.
     pub entropy: Entropy,
-    /// This node.
+    /// This node's ID and the agent limit that it proposes with claims.
     pub proposer: Proposer,
     /// This node's epoch and liveness lease.
     pub liveness: LocalLiveness,
     /// Renews the liveness lease.
     pub renewals: Arc<dyn LeaseRenewer>,
-    /// The configuration.
+    /// The settings for serving agents.
     pub settings: AgentSettings,
-    /// Unprocessed effects of `apply`.
+    /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
-    /// Bodies that agents reported.
+    /// The store for large reports, such as effective configurations and health trees.
     pub bodies: ReportedBodies,
     /// The rate limiter for full state requests.
     pub full_states: FullStateLimiter,
@@ -76,35 +76,35 @@ pub struct ServerParts {
 
 /// Serves the agents connected to this node.
 pub struct AgentServer {
-    /// The log and the fleet.
+    /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
-    /// The clocks.
+    /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,
-    /// Random numbers.
+    /// The source of random numbers.
     pub entropy: Entropy,
     /// Background tasks, such as pending claims and lease renewal.
     pub tasks: Tasks,
-    /// This node.
+    /// This node's ID and the agent limit that it proposes with claims.
     pub proposer: Proposer,
     /// This node's epoch and liveness lease.
     pub liveness: LocalLiveness,
     /// Renews the liveness lease.
     pub renewals: Arc<dyn LeaseRenewer>,
-    /// The configuration.
+    /// The settings for serving agents.
     pub settings: AgentSettings,
     /// Agents served here.
     pub registry: Registry,
-    /// Claims, releases and reports on their way to the log.
+    /// Claims, releases and reports that wait to be proposed to the log.
     pub batches: Arc<Batcher>,
-    /// Unprocessed effects of `apply`.
+    /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
     /// Delivery outcomes that are not committed yet.
     pub pending_marks: PendingMarks,
-    /// Dispatches that are still to be counted.
+    /// Dispatches that this node accepted and whose deliveries it has not counted yet.
     pub accepted: AcceptedDispatches,
     /// Encoded configurations.
     pub offers: OfferCache,
-    /// Bodies that agents reported.
+    /// The store for large reports, such as effective configurations and health trees.
     pub bodies: ReportedBodies,
     /// Session deadlines in boot time. Outdated entries are harmless.
     pub timers: Mutex<BTreeSet<(u64, InstanceUid)>>,
@@ -112,11 +112,12 @@ pub struct AgentServer {
     pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,
     /// Sessions recently taken from other nodes.
     pub takeovers: Takeovers,
-    /// Disconnected agents that can make room for new ones.
+    /// Disconnected agents that can be removed to make room for new ones.
     pub capacity: Capacity,
     /// Replacement uids issued to agents.
     pub aliases: Mutex<Aliases>,
-    /// Whether `aliases` may have entries. It changes under their lock, which most messages can then skip.
+    /// Whether `aliases` may have entries. It is only written while `aliases` is locked, and lets most messages avoid
+    /// that lock.
     pub has_aliases: AtomicBool,
     /// Agent types that have a metric label.
     pub agent_types: AgentTypes,
@@ -175,8 +176,8 @@ impl AgentServer {
         })
     }
 
-    /// Whether offers, commands and marks may be sent. Without a valid lease, a node only
-    /// acknowledges messages.
+    /// Whether this node may send offers and instructions, and propose changes to the state of deliveries. Without a
+    /// valid lease, a node only acknowledges messages.
     pub fn may_act(&self) -> bool {
         self.liveness.may_act(self.clock.boot_ms())
     }
@@ -198,7 +199,7 @@ impl AgentServer {
         })
     }
 
-    /// Returns the fence of the agent's session if the fleet gives it to this node in its current epoch.
+    /// Returns the fence of the agent's session if the fleet records this node, in its current epoch, as the owner.
     pub fn recorded_fence(&self, uid: InstanceUid) -> Option<Fence> {
         let session = self.consensus.view().fleet.agent_record(uid)?.session?;
         (session.node == self.proposer.node && session.epoch == self.liveness.epoch())

@@ -1,7 +1,8 @@
-//! Tells operators about agents that share a uid: in the log, and in the error of a configuration that failed.
+//! Reports agents that share an instance UID, both in the node's log and in the error message of a failed
+//! configuration.
 //!
-//! A collector that connects directly to the server does not report to its supervisor, which then
-//! fails the configuration with a health timeout.
+//! A common cause is a collector that connects directly to the server with its supervisor's uid. It then sends no
+//! health reports to the supervisor, which times out and reports the configuration as failed.
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
@@ -13,15 +14,15 @@ use super::server::AgentServer;
 use super::source::MessageSource;
 use crate::view::redact;
 
-/// The time for which a uid conflict is a plausible cause.
-const RECENT_MS: u64 = 600_000;
+/// How long after a uid conflict a failed configuration is attributed to that conflict.
+const RECENT_CONFLICT_MS: u64 = 600_000;
 
 /// The hint appended to the agent's error message.
-const CAUSE: &str = " (another connection used the uid of this agent, probably its own collector: remove `server` of the \
+const CONFLICT_HINT: &str = " (another connection used the uid of this agent, probably its own collector: remove `server` of the \
     extension `opamp` from the configuration, so that the collector reports to its supervisor)";
 
 /// Appends the hint to a reported failure if there was a recent uid conflict.
-pub fn explain(server: &AgentServer, state: &ConnectionState, report: &mut Report) {
+pub fn append_conflict_hint(server: &AgentServer, state: &ConnectionState, report: &mut Report) {
     let Some(status) = &mut report.remote_config_status else {
         return;
     };
@@ -29,15 +30,15 @@ pub fn explain(server: &AgentServer, state: &ConnectionState, report: &mut Repor
         return;
     }
     let now_ms = server.clock.boot_ms();
-    let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < RECENT_MS;
+    let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < RECENT_CONFLICT_MS;
     let conflict = state.conflict.as_ref();
     if conflict.is_some_and(|conflict| conflict.shared_ms.is_some_and(is_recent)) {
-        status.error_message.push_str(CAUSE);
+        status.error_message.push_str(CONFLICT_HINT);
     }
 }
 
 /// Logs the name and address of an agent whose duplicate uid was replaced, once its description arrives.
-pub fn log_separated(
+pub fn log_uid_replaced(
     uid: InstanceUid,
     state: &mut ConnectionState,
     source: &MessageSource,
@@ -57,16 +58,16 @@ pub fn log_separated(
 }
 
 /// Logs that polling agents share a uid and cannot be told apart.
-pub fn log_equal_agents(server: &AgentServer, uid: InstanceUid) {
+pub fn log_indistinguishable_agents(server: &AgentServer, uid: InstanceUid) {
     tracing::warn!(
         agent.id = %uid,
-        agent.name = &*name(server, uid),
+        agent.name = &*redacted_name(server, uid),
         "several processes with equal descriptions seem to poll with one uid, so changes may not reach all of them: \
          give each its own instance uid or host.name"
     );
 }
 
-fn name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
+fn redacted_name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
     let view = server.consensus.view();
     let record = view.fleet.agent(uid);
     record

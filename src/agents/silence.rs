@@ -1,4 +1,4 @@
-//! Reports to the log when agents of this node fall silent and when they resume sending.
+//! Records in the replicated log when agents of this node stop sending heartbeats, and when they resume.
 //!
 //! Heartbeats never reach the log. Without these reports only the owner would know that an agent is stale.
 
@@ -20,21 +20,22 @@ const TICK_MS: u64 = 250;
 /// How often all agents are checked, per heartbeat window.
 const SWEEPS_PER_WINDOW: u64 = 20;
 
-/// Runs until `stop`.
+/// Checks for silent agents periodically until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let ticks_per_sweep =
         (server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW / TICK_MS).max(1);
     let work = async {
         for tick in 0_u64.. {
             tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
-            report(&server, tick.is_multiple_of(ticks_per_sweep)).await;
+            propose_changes(&server, tick.is_multiple_of(ticks_per_sweep)).await;
         }
     };
     stop.run_until_cancelled(work).await;
 }
 
-/// Proposes the differences between the fleet and the registry. Failed proposals are repeated by a later call.
-async fn report(server: &AgentServer, is_sweep: bool) {
+/// Proposes a note for each agent whose recorded silence differs from what this node observes. Failed proposals are
+/// repeated by a later call.
+async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let view = server.consensus.view();
     let fleet = &view.fleet;
     if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms())
@@ -43,7 +44,7 @@ async fn report(server: &AgentServer, is_sweep: bool) {
     }
     let is_leader = server.consensus.status().leader == Some(server.proposer.node);
     let mut uids: Vec<_> = fleet.silences().map(|(uid, _)| uid).collect();
-    if is_sweep {
+    if check_all_agents {
         let others = server.registry.uids().into_iter();
         uids.extend(others.filter(|uid| fleet.recorded_silence(*uid).is_none()));
     }
@@ -51,7 +52,7 @@ async fn report(server: &AgentServer, is_sweep: bool) {
     for uids in uids.chunks(OPS_MAX) {
         notes.extend(
             uids.iter()
-                .filter_map(|uid| Some((*uid, note(server, fleet, *uid, is_leader)?))),
+                .filter_map(|uid| Some((*uid, note_to_propose(server, fleet, *uid, is_leader)?))),
         );
         tokio::task::yield_now().await;
     }
@@ -68,8 +69,9 @@ async fn report(server: &AgentServer, is_sweep: bool) {
     }
 }
 
-/// Returns the note that this node has to propose for an agent. The leader removes the rows of ended sessions.
-fn note(
+/// Returns the note that this node has to propose for an agent. If a silent agent's session has ended, the leader
+/// proposes the note that clears the silence.
+fn note_to_propose(
     server: &AgentServer,
     fleet: &Fleet,
     uid: InstanceUid,

@@ -36,7 +36,7 @@ impl SocketsByToken {
         }
     }
 
-    /// Tells every socket whose token no longer exists to close.
+    /// Closes every socket whose token no longer exists, by waking its task.
     pub fn close_revoked(&self, fleet: &Fleet) {
         let by_token = self.by_token.lock();
         let revoked = by_token
@@ -57,7 +57,7 @@ mod tests {
     fn sockets_of_a_revoked_token_are_woken_once() {
         let sockets = SocketsByToken::default();
         let wakes = [(); 3].map(|()| Arc::new(SocketWakeup::default()));
-        let token: Arc<str> = "gone".into();
+        let token: Arc<str> = "revoked".into();
         for (connection, wake) in (0..).zip(&wakes) {
             sockets.add(&token, connection, wake.clone());
         }

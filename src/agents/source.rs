@@ -1,4 +1,4 @@
-//! Describes where a message came from.
+//! Describes the sender of an agent's message, and the path by which the message reached this node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub enum Channel {
     /// A poll that the agent sent directly to this node.
     Polling {
         /// Whether the poll was forwarded to the owner, which did not answer.
-        is_owner_silent: bool,
+        is_owner_unresponsive: bool,
     },
     /// A poll that another node has forwarded.
     ForwardedPoll,
@@ -62,13 +62,15 @@ impl MessageSource {
     pub fn takes_over(&self) -> bool {
         match self.channel {
             Channel::Socket(..) => true,
-            Channel::Polling { is_owner_silent } => is_owner_silent,
+            Channel::Polling {
+                is_owner_unresponsive,
+            } => is_owner_unresponsive,
             Channel::ForwardedPoll => false,
         }
     }
 
     /// Logs the refusal of an agent, with rate limiting.
-    pub fn refused(&self, reason: &'static str, detail: &str) {
+    pub fn log_refusal(&self, reason: &'static str, detail: &str) {
         if let Some(client) = self.client {
             refused_with(client, reason, detail);
         }

@@ -1,4 +1,4 @@
-//! Periodically deletes body files that no record refers to.
+//! Periodically deletes the files of large agent reports (bodies) that no agent record refers to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ const PERIOD: Duration = Duration::from_secs(300);
 /// The minimum age of a deleted file. A younger file may belong to a report that is not committed yet.
 const AGE_MIN: Duration = Duration::from_secs(600);
 
-/// The total size of a node's bodies. Above it the oldest are deleted, and requested from their
-/// agents on demand.
+/// The maximum total size of a node's bodies. Above it, the oldest bodies are deleted, and are requested from their
+/// agents again when needed.
 const BODIES_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
-/// Runs until `stop`.
+/// Deletes unreferenced bodies periodically until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -35,10 +35,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let swept = server.tasks.spawn_blocking(move || {
             let referenced = referenced_bodies(&view.fleet);
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
-            let is_here = |uid| sweeper.registry.get(uid).is_some();
+            let is_served_here = |uid| sweeper.registry.get(uid).is_some();
             let keep = |hash| referenced.contains(&hash);
             let bodies = &sweeper.bodies;
-            bodies.sweep(BODIES_BYTES_MAX, older_than, keep, is_here)
+            bodies.sweep(BODIES_BYTES_MAX, older_than, keep, is_served_here)
         });
         match swept.await {
             Ok(Ok(swept)) => tracing::debug!(

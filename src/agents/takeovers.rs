@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takeovers_are_remembered_for_a_minute_and_five_seconds_apart() {
+    fn takeover_blocks_the_next_for_five_seconds_and_expires_after_a_minute() {
         let takeovers = Takeovers::default();
         let uid = InstanceUid::from_u128(1);
         assert_eq!(takeovers.wait_ms(uid, 0), 0);

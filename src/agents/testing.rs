@@ -64,9 +64,9 @@ impl EffectSink for FanOut {
     }
 }
 
-struct Untimed;
+struct NoopTimings;
 
-impl Timings for Untimed {
+impl Timings for NoopTimings {
     fn proposed(&self, _took: Duration) {}
 }
 
@@ -105,14 +105,15 @@ fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
     tasks
 }
 
+/// Commits the renewals as the leader would. Returns the nodes whose epoch has ended.
 async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<NodeId> {
     let proposal = Proposal::Tick {
-        ttl_ms: u64::try_from(TTL.as_millis()).expect("fits"),
+        ttl_ms: u64::try_from(TTL.as_millis()).expect("the TTL should fit"),
         renewals,
     };
     let origin = origin::of_node(NodeId(1));
     let ticked = consensus.propose(origin, proposal).await;
-    let outcome = ticked.expect("committed").outcome;
+    let outcome = ticked.expect("the proposal should commit").outcome;
     let Outcome::Ticked { fenced } = outcome else {
         panic!("{outcome:?}");
     };
@@ -135,7 +136,7 @@ pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
         .worker_threads(2)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -143,9 +144,9 @@ impl TestNodes {
     pub(crate) async fn start(count: u64) -> Self {
         let clock = Arc::new(OffsetClock::default());
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-        let rows =
-            Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+        let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
+            .expect("the row store should start");
         let changes: Vec<_> = (1..=count).map(|id| Changes::new(NodeId(id))).collect();
         let consensus = Consensus::start(
             ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default()),
@@ -153,10 +154,10 @@ impl TestNodes {
             rows,
             clock.clone(),
             Arc::new(FanOut(changes.clone())),
-            Arc::new(Untimed),
+            Arc::new(NoopTimings),
         );
-        let consensus = consensus.await.expect("starts");
-        let dir = tempfile::tempdir().expect("a directory");
+        let consensus = consensus.await.expect("consensus should start");
+        let dir = tempfile::tempdir().expect("a directory should be created");
         let mut nodes = Self {
             consensus,
             servers: Vec::new(),
@@ -168,7 +169,7 @@ impl TestNodes {
         let level = FEATURE_LEVEL;
         nodes.propose(Proposal::SetFeatureLevel { level }).await;
         for changes in changes {
-            nodes.add(changes).await;
+            nodes.add_node(changes).await;
         }
         for server in &nodes.servers {
             until(|| server.may_act()).await;
@@ -176,7 +177,7 @@ impl TestNodes {
         nodes
     }
 
-    async fn add(&mut self, changes: Arc<Changes>) {
+    async fn add_node(&mut self, changes: Arc<Changes>) {
         let node = NodeId(self.servers.len() as u64 + 1);
         let registered = self.propose(Proposal::RegisterNode(RegisterNode {
             node,
@@ -186,13 +187,13 @@ impl TestNodes {
             admin_address: "a:2".into(),
         }));
         let Outcome::Registered { epoch } = registered.await else {
-            panic!("not registered");
+            panic!("the node should be registered");
         };
         let renewals = Arc::new(TickRenewals {
             consensus: self.consensus.clone(),
             node,
         });
-        let server = self.server(node, epoch, changes, renewals);
+        let server = self.build_server(node, epoch, changes, renewals);
         let tasks = &server.tasks;
         tasks.spawn(batches::drive(server.clone(), tasks.stopping()));
         tasks.spawn(reconcile::drive(server.clone(), tasks.stopping()));
@@ -202,14 +203,15 @@ impl TestNodes {
         self.servers.push(server);
     }
 
-    fn server(
+    fn build_server(
         &self,
         node: NodeId,
         epoch: Epoch,
         changes: Arc<Changes>,
         renewals: Arc<dyn LeaseRenewer>,
     ) -> Arc<AgentServer> {
-        let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("opens");
+        let files = Bodies::open(&self._dir.path().join(node.to_string()))
+            .expect("the directory should open");
         AgentServer::new(ServerParts {
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
@@ -227,7 +229,7 @@ impl TestNodes {
                 agents_per_token_max: None,
             },
             changes,
-            bodies: ReportedBodies::start(files).expect("starts"),
+            bodies: ReportedBodies::start(files).expect("the body store should start"),
             full_states: FullStateLimiter::new(200, 8 << 20, 0),
             history: HistoryQueue::new(),
         })
@@ -236,7 +238,7 @@ impl TestNodes {
     pub(crate) async fn propose(&self, proposal: Proposal) -> Outcome {
         let origin = origin::of_node(NodeId(1));
         let committed = self.consensus.propose(origin, proposal).await;
-        committed.expect("committed").outcome
+        committed.expect("the proposal should commit").outcome
     }
 
     /// Returns a node by its number, starting at 1.
@@ -307,7 +309,7 @@ impl Drop for TestNodes {
     }
 }
 
-/// An agent on a socket to one node.
+/// A simulated agent that is connected to one node by an in-memory socket.
 pub(crate) struct TestAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) server: Arc<AgentServer>,
@@ -322,6 +324,7 @@ impl TestAgent {
     pub(crate) fn new(server: &Arc<AgentServer>, uid: u128, connection: u64) -> Self {
         let wake = Arc::new(SocketWakeup::default());
         Self {
+            // The high bits set the version and variant of a UUIDv7.
             uid: InstanceUid::from_u128(uid | 7 << 76 | 8 << 60),
             server: server.clone(),
             source: MessageSource {
@@ -349,12 +352,13 @@ impl TestAgent {
         message.sequence_num = self.sequence;
         message.capabilities = self.capabilities;
         self.sequence += 1;
+        // An OpAMP message on a WebSocket starts with a header byte of zero.
         let mut bytes = vec![0];
         bytes.extend(message.encode_to_vec());
         let incoming = frame::decode_websocket(bytes.into());
         let reply = exchange::handle(&self.server, &self.source, None, incoming);
         let (encoded, _) = reply.resolve().await;
-        wire::ServerToAgent::decode(&encoded.bytes[1..]).expect("a reply")
+        wire::ServerToAgent::decode(&encoded.bytes[1..]).expect("the reply should decode")
     }
 
     /// Sends the agent's description.
@@ -376,8 +380,7 @@ impl TestAgent {
         .await
     }
 
-    /// Sends the description and waits until the node owns the session, which may be after the
-    /// reply.
+    /// Sends the description and waits until the node owns the session, which may happen after the reply arrives.
     pub(crate) async fn connect(&mut self) -> wire::ServerToAgent {
         let reply = self.send_description().await;
         self.wait_until_owned().await;
@@ -436,5 +439,5 @@ pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     });
     waited
         .await
-        .expect("the condition holds before the timeout");
+        .expect("the condition should hold before the timeout");
 }

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::agent::POLLS;
 use super::server::AgentServer;
-use super::undescribed::Undescribed;
+use super::undescribed::UndescribedTracker;
 use super::{delivery, transitions};
 
 /// The timer resolution, fine enough for deadlines that are given in seconds.
@@ -23,15 +23,15 @@ const TICKS_PER_SWEEP: u32 = 20;
 /// Ticks between checks for agents without a description.
 const TICKS_PER_SECOND: u32 = 4;
 
-/// How long an instruction that is marked as sent but unwritten waits for its agent to reconnect.
+/// How long an instruction waits for its agent to reconnect if it is marked as sent but was not written to a socket.
 const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 
-/// Runs until `stop`.
+/// Runs the timers until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ticks = 0_u32;
-    let mut undescribed = Undescribed::default();
+    let mut undescribed = UndescribedTracker::default();
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -79,8 +79,9 @@ fn fire_due_timers(server: &AgentServer) {
     }
 }
 
-/// Pushes deferred full state requests as the budget allows. If requests were only sent in replies,
-/// agents with synchronized heartbeats would leave most of the budget unused.
+/// Sends the full state requests that the rate limiter deferred, as far as its budget allows.
+///
+/// If requests were only sent in replies, agents with synchronized heartbeats would leave most of the budget unused.
 fn request_deferred_states(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     if !server.liveness.may_act(now_ms) {

@@ -16,8 +16,8 @@ use crate::history::event::DisconnectReason;
 /// The interval between checks whether a release has been committed.
 const RELEASE_CHECK_MS: u64 = 500;
 
-/// Handles an event. Returns `true` if the caller must start a claim, which only `ClaimWanted` and `SessionEnded`
-/// can require.
+/// Passes an event to the ownership state machine and performs its actions. Returns `true` if the caller must start a
+/// claim, which only `ClaimWanted` and `SessionEnded` can require.
 pub(super) fn apply(
     server: &AgentServer,
     uid: InstanceUid,
@@ -33,7 +33,7 @@ pub(super) fn apply(
     }
     if !state.ownership.is_connected() {
         state.socket = None;
-        state.latest = None;
+        state.pending_description = None;
     }
     actions.contains(&Action::Claim)
 }
@@ -46,7 +46,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             let record = || server.consensus.view().fleet.agent_record(uid).cloned();
             server.batches.claim_settled(uid, record);
         }
-        Action::Begin(fence) => begin(server, uid, state, fence),
+        Action::Begin(fence) => begin_session(server, uid, state, fence),
         Action::RecordDisconnect(fence, reason) => {
             let reason = DisconnectReason::released(reason, server.proposer.node);
             recorder::record_disconnected(server, uid, state, fence, reason);
@@ -75,7 +75,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         Action::Dismiss(connection) => {
             state.holder.connection_gone(connection);
             if connection != POLLS {
-                identity::issue(server, uid, state, connection, None);
+                identity::issue_uid(server, uid, state, connection, None);
             }
             state.ping();
         }
@@ -101,13 +101,18 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
     }
 }
 
-fn begin(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, fence: Fence) {
+fn begin_session(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &mut ConnectionState,
+    fence: Fence,
+) {
     let view = server.consensus.view();
     let record = view.fleet.agent_record(uid).map(|record| &**record);
     recorder::record_connected(server, uid, state, fence, record);
     state.session.set_owned(true);
     if let Some(record) = record {
-        desired::choose(&view.fleet, record, state);
+        desired::update_session(&view.fleet, record, state);
     }
     server.schedule(uid, state.session.poll_timeout());
     if let Some(socket) = &state.socket {

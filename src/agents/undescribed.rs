@@ -1,4 +1,5 @@
-//! Counts and logs connected agents without a description, which are neither listed nor configured.
+//! Counts and logs connected agents that have not sent a description. Such agents are not listed and get no
+//! configuration.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +12,16 @@ use crate::telemetry::names;
 const GRACE_MS: u64 = 10_000;
 
 /// The maximum number of agents logged per minute. The rest are logged later.
-const LOGGED_MAX: u32 = 10;
+const LOGGED_PER_MINUTE_MAX: u32 = 10;
 
-/// See [`LOGGED_MAX`].
+/// The period to which [`LOGGED_PER_MINUTE_MAX`] applies.
 const MINUTE_MS: u64 = 60_000;
 
 /// This node's agents that had no description at the last check.
 #[derive(Debug, Default)]
-pub struct Undescribed {
+pub struct UndescribedTracker {
     agents: BTreeMap<InstanceUid, UndescribedAgent>,
-    minute_ms: u64,
+    minute_start_ms: u64,
     logged: u32,
 }
 
@@ -30,15 +31,15 @@ struct UndescribedAgent {
     is_logged: bool,
 }
 
-impl Undescribed {
+impl UndescribedTracker {
     /// Updates the gauge and logs overdue agents.
     pub fn check(&mut self, server: &AgentServer, now_ms: u64) {
         let view = server.consensus.view();
-        let own = view.fleet.undescribed().filter(|record| {
+        let owned = view.fleet.undescribed().filter(|record| {
             let session = view.fleet.valid_session(record);
             session.is_some_and(|session| session.node == server.proposer.node)
         });
-        let connected = own.filter_map(|record| {
+        let connected = owned.filter_map(|record| {
             let agent = server.registry.get(record.uid)?;
             agent.with(|state| {
                 state
@@ -48,7 +49,7 @@ impl Undescribed {
             })
         });
         let clients: BTreeMap<_, _> = connected.collect();
-        let due = self.due(clients.keys().copied(), now_ms);
+        let due = self.take_due(clients.keys().copied(), now_ms);
         for uid in due {
             let client = clients.get(&uid).copied().flatten();
             tracing::warn!(
@@ -57,20 +58,20 @@ impl Undescribed {
                 "an agent has sent no description for 10 s: no list shows it, and it gets no configuration until it sends one"
             );
         }
-        let waiting = self.agents.values();
-        let late = waiting.filter(|seen| now_ms >= seen.since_ms + GRACE_MS);
+        let tracked = self.agents.values();
+        let late = tracked.filter(|entry| now_ms >= entry.since_ms + GRACE_MS);
         let late = u32::try_from(late.count()).unwrap_or(u32::MAX);
         metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(late));
     }
 
     /// Replaces the set of tracked agents and returns those to log now.
-    fn due(
+    fn take_due(
         &mut self,
         connected: impl Iterator<Item = InstanceUid>,
         now_ms: u64,
     ) -> Vec<InstanceUid> {
-        if now_ms >= self.minute_ms + MINUTE_MS {
-            (self.minute_ms, self.logged) = (now_ms, 0);
+        if now_ms >= self.minute_start_ms + MINUTE_MS {
+            (self.minute_start_ms, self.logged) = (now_ms, 0);
         }
         let before = std::mem::take(&mut self.agents);
         let mut due = Vec::new();
@@ -79,14 +80,14 @@ impl Undescribed {
                 since_ms: now_ms,
                 is_logged: false,
             };
-            let mut seen = before.get(&uid).copied().unwrap_or(new);
-            let is_late = now_ms >= seen.since_ms + GRACE_MS;
-            if is_late && !seen.is_logged && self.logged < LOGGED_MAX {
-                seen.is_logged = true;
+            let mut entry = before.get(&uid).copied().unwrap_or(new);
+            let is_late = now_ms >= entry.since_ms + GRACE_MS;
+            if is_late && !entry.is_logged && self.logged < LOGGED_PER_MINUTE_MAX {
+                entry.is_logged = true;
                 self.logged += 1;
                 due.push(uid);
             }
-            self.agents.insert(uid, seen);
+            self.agents.insert(uid, entry);
         }
         due
     }
@@ -102,24 +103,24 @@ mod tests {
 
     #[test]
     fn agent_is_logged_once_per_connection() {
-        let mut undescribed = Undescribed::default();
-        assert!(undescribed.due(uids(1), 0).is_empty());
-        assert!(undescribed.due(uids(1), GRACE_MS - 1).is_empty());
+        let mut undescribed = UndescribedTracker::default();
+        assert!(undescribed.take_due(uids(1), 0).is_empty());
+        assert!(undescribed.take_due(uids(1), GRACE_MS - 1).is_empty());
         let logged: Vec<_> = uids(1).collect();
-        assert_eq!(undescribed.due(uids(1), GRACE_MS), logged);
-        assert!(undescribed.due(uids(1), 10 * GRACE_MS).is_empty());
+        assert_eq!(undescribed.take_due(uids(1), GRACE_MS), logged);
+        assert!(undescribed.take_due(uids(1), 10 * GRACE_MS).is_empty());
         // The agent disconnects and reconnects.
-        assert!(undescribed.due(uids(0), 11 * GRACE_MS).is_empty());
-        assert!(undescribed.due(uids(1), 12 * GRACE_MS).is_empty());
-        assert_eq!(undescribed.due(uids(1), 13 * GRACE_MS), logged);
+        assert!(undescribed.take_due(uids(0), 11 * GRACE_MS).is_empty());
+        assert!(undescribed.take_due(uids(1), 12 * GRACE_MS).is_empty());
+        assert_eq!(undescribed.take_due(uids(1), 13 * GRACE_MS), logged);
     }
 
     #[test]
     fn logging_is_rate_limited() {
-        let mut undescribed = Undescribed::default();
-        undescribed.due(uids(25), 0);
+        let mut undescribed = UndescribedTracker::default();
+        undescribed.take_due(uids(25), 0);
         let logged = [10_000, 20_000, 60_000, 120_000, 180_000].map(|now_ms| {
-            let due = undescribed.due(uids(25), now_ms);
+            let due = undescribed.take_due(uids(25), now_ms);
             due.len()
         });
         assert_eq!(logged, [10, 0, 10, 5, 0]);

@@ -105,12 +105,12 @@ impl SocketWakeup {
         let ping = wakeup.is_none() && std::mem::take(&mut state.ping);
         let wakeup = wakeup.or_else(|| ping.then_some(Wakeup::Ping));
         let wakeup = wakeup.or_else(|| state.agents.pop_first().map(Wakeup::Agent));
-        let more = state.ping || !state.detached.is_empty() || !state.agents.is_empty();
-        if !more {
-            // An emptied set keeps its last node.
+        let has_more = state.ping || !state.detached.is_empty() || !state.agents.is_empty();
+        if !has_more {
+            // An emptied `BTreeSet` keeps an allocation, so replace it to free the memory.
             state.agents = BTreeSet::new();
         }
-        self.pending.store(more, Ordering::Release);
+        self.pending.store(has_more, Ordering::Release);
         wakeup
     }
 }
@@ -126,7 +126,7 @@ mod tests {
     async fn wakeups_are_merged_and_detachments_come_first() {
         let wake = Arc::new(SocketWakeup::default());
         let waiter = wake.clone();
-        let waiting = Tasks::new().spawn(async move {
+        let waiter_task = Tasks::new().spawn(async move {
             std::future::poll_fn(|cx| waiter.poll_set(cx)).await;
         });
         let uid = InstanceUid::from_u128;
@@ -134,7 +134,7 @@ mod tests {
         wake.push(uid(2));
         wake.push(uid(3));
         wake.detach(uid(3));
-        waiting.await.expect("was woken");
+        waiter_task.await.expect("the task should be woken");
         assert_eq!(wake.take(), Some(Wakeup::Detached(uid(3))));
         assert!(wake.is_set());
         assert_eq!(wake.take(), Some(Wakeup::Agent(uid(2))));

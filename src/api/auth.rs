@@ -73,7 +73,8 @@ impl From<&Token> for Caller {
 }
 
 impl Caller {
-    /// Returns `true` for a browser session that began without a quorum.
+    /// Returns `true` for a browser session that began without a quorum. Such a session is stored only on this node and
+    /// may only read.
     pub(super) fn is_read_only(&self) -> bool {
         matches!(
             self.credential,
@@ -96,8 +97,8 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     }
     let headers = request.headers();
     let found = match bearer(headers) {
-        Some(text) => token_with_text(api, text).map(|token| Caller::from(&*token)),
-        None => browser_user(api, request)?,
+        Some(text) => token_with_secret(api, text).map(|token| Caller::from(&*token)),
+        None => authenticate_browser(api, request)?,
     };
     if let Some(caller) = found {
         return Ok(caller);
@@ -108,7 +109,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         count_failure(api, *client)?;
     }
     Err(if bearer(headers).is_some() {
-        refuse(
+        challenge_error(
             INVALID_TOKEN,
             "Bearer realm=\"ampora\", error=\"invalid_token\"",
         )
@@ -120,7 +121,10 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
 }
 
 /// Checks the credentials that a browser sends automatically, and guards against cross-site request forgery.
-fn browser_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
+fn authenticate_browser<B>(
+    api: &Api,
+    request: &http::Request<B>,
+) -> Result<Option<Caller>, Problem> {
     let headers = request.headers();
     let user = session::proxy_user(api, request)?
         .or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
@@ -128,14 +132,16 @@ fn browser_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Calle
         && !request.method().is_safe()
         && browser::is_same_origin(request.uri(), headers) != Some(true)
     {
-        return Err(browser::cross_origin());
+        return Err(browser::cross_origin_error());
     }
     Ok(user)
 }
 
 /// Counts invalid credentials of a client. Fails with 429 if it has sent too many.
 pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
-    let counted = api.attempts.failed(client.0, api.backend.now().boot_ms);
+    let counted = api
+        .attempts
+        .record_failure(client.0, api.backend.now().boot_ms);
     counted.map_err(|too_many| {
         Problem::new(
             Code::TooManyAttempts,
@@ -149,21 +155,21 @@ pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem
 }
 
 /// Returns the token with this secret, unless it has expired.
-pub(super) fn token_with_text(api: &Api, text: &str) -> Option<Arc<Token>> {
+pub(super) fn token_with_secret(api: &Api, text: &str) -> Option<Arc<Token>> {
     let hash = secrets::hash(text);
     let view = api.backend.view();
     let token = view.fleet.token(&hash)?;
-    (secrets::equal(&token.hash, &hash) && is_current(api, &view, token)).then(|| token.clone())
+    (secrets::equal(&token.hash, &hash) && is_unexpired(api, &view, token)).then(|| token.clone())
 }
 
 /// Returns the token with this id, unless it has expired.
 pub(super) fn token_with_id(api: &Api, id: &str) -> Option<Arc<Token>> {
     let view = api.backend.view();
     let token = view.fleet.token_with_id(id)?;
-    is_current(api, &view, token).then(|| token.clone())
+    is_unexpired(api, &view, token).then(|| token.clone())
 }
 
-fn is_current(api: &Api, view: &View, token: &Token) -> bool {
+fn is_unexpired(api: &Api, view: &View, token: &Token) -> bool {
     let now_ms = view.fleet.deadline_ms(api.backend.now().fleet_ms);
     token.expires_at_ms.is_none_or(|at| now_ms < at)
 }
@@ -220,10 +226,10 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 pub(super) fn unauthenticated(detail: &str) -> Problem {
-    refuse(detail, "Bearer realm=\"ampora\"")
+    challenge_error(detail, "Bearer realm=\"ampora\"")
 }
 
-fn refuse(detail: &str, challenge: &'static str) -> Problem {
+fn challenge_error(detail: &str, challenge: &'static str) -> Problem {
     Problem::new(Code::Unauthenticated, detail).header(
         header::WWW_AUTHENTICATE,
         HeaderValue::from_static(challenge),

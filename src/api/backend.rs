@@ -21,7 +21,7 @@ use serde_json::Value;
 use crate::cluster::peer::Reading;
 use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
-/// A node as seen by its admin listener.
+/// The operations that the REST handlers need from a node.
 pub trait Backend: Send + Sync + 'static {
     /// Returns a consistent copy of the fleet as this node has applied it, in O(1).
     fn view(&self) -> View;
@@ -96,7 +96,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Fails if the stored body cannot be read.
     fn reported_files(
         &self,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>>;
 
     /// Reads the redacted copy of an effective configuration from history. Returns `None` if no
@@ -114,7 +114,7 @@ pub trait Backend: Send + Sync + 'static {
     fn reported_json(
         &self,
         kind: ReportedKind,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Value>>>;
 
     /// Reads a page of an agent's history.
@@ -215,9 +215,10 @@ pub enum ClusterError {
     Failed(String),
 }
 
-/// An error that left a proposal without an outcome.
+/// The reason why the outcome of a proposal could not be returned.
 ///
-/// Unlike the error of consensus, whose encoding is fixed, it explains why there is no leader.
+/// Unlike the `ProposeError` of `ampora_raft`, whose encoding must not change, this type explains why there is no
+/// leader.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader and cannot reach one. Nothing changed.
@@ -244,7 +245,7 @@ pub enum ProposeError {
 
 /// A reference to a body that an agent reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reported {
+pub struct ReportedBodyRef {
     /// The hash of the body.
     pub hash: BodyHash,
     /// The node that stores the body.
@@ -265,9 +266,9 @@ pub enum ReportedKind {
 pub struct ReportedFile {
     /// The key in OpAMP's config map; may be empty.
     pub name: Arc<str>,
-    /// The content type, may be empty.
+    /// The content type; may be empty.
     pub content_type: Arc<str>,
-    /// The bytes.
+    /// The content of the file.
     pub body: Bytes,
 }
 
@@ -287,14 +288,14 @@ pub struct LastSeen {
     pub last_seen_ms: u64,
 }
 
-/// The clocks at one moment.
+/// The readings of all clocks at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds of boot time.
+    /// Milliseconds on the monotonic clock that starts when the host boots.
     pub boot_ms: u64,
     /// Milliseconds since the Unix epoch, for display.
     pub wall_ms: u64,
-    /// The fleet time that a new entry would get.
+    /// The replicated monotonic time (fleet time) that a new log entry would get.
     pub fleet_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The age of the last scheduled backup, as metrics, probes and summaries report it.
+//! Computes the age of the last scheduled backup for metrics, probes and summaries.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! Limits the request bodies that are being received, in total and per token.
+//! Limits how many request bodies are received at the same time, in total and per token.
 //!
-//! These requests do not count as concurrent requests, so a slow client cannot block others.
+//! While its body is being received, a request does not count toward the limit on concurrent requests, so a slow client
+//! cannot block others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

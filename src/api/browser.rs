@@ -34,14 +34,16 @@ impl FromRequestParts<Api> for RequestedUrl {
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> Result<Self, Self::Rejection> {
         let ingress = Ingress::of(&parts.extensions);
-        let says_https =
-            |name| text(&parts.headers, name).is_some_and(|value| value.starts_with("https"));
+        let header_is_https = |name| {
+            single_header(&parts.headers, name).is_some_and(|value| value.starts_with("https"))
+        };
         let authority = host(&parts.uri, &parts.headers).and_then(|host| host.parse().ok());
         Ok(RequestedUrl {
-            // `Origin` covers proxies that terminate TLS but set no header. Forging it only restricts the sender.
+            // `Origin` covers proxies that terminate TLS but do not set `X-Forwarded-Proto`. A client that forges it
+            // only restricts itself to HTTPS.
             is_https: ingress.is_tls
-                || says_https("origin")
-                || (ingress.is_trusted_proxy && says_https("x-forwarded-proto")),
+                || header_is_https("origin")
+                || (ingress.is_trusted_proxy && header_is_https("x-forwarded-proto")),
             authority: authority.unwrap_or(Authority::from_static("localhost")),
         })
     }
@@ -57,7 +59,7 @@ pub(super) fn is_same_origin(uri: &Uri, headers: &HeaderMap) -> Option<bool> {
     Some(hosts.is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host)))
 }
 
-pub(super) fn cross_origin() -> Problem {
+pub(super) fn cross_origin_error() -> Problem {
     Problem::new(
         Code::Forbidden,
         "a change from a browser needs `Sec-Fetch-Site: same-origin` or an `Origin` that equals the host",
@@ -67,11 +69,11 @@ pub(super) fn cross_origin() -> Problem {
 fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
     uri.authority()
         .map(Authority::as_str)
-        .or_else(|| text(headers, "host"))
+        .or_else(|| single_header(headers, "host"))
 }
 
 /// Returns the value of a header that occurs exactly once.
-pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let mut values = headers.get_all(name).into_iter();
     let value = values.next().filter(|_| values.next().is_none())?;
     std::str::from_utf8(value.as_bytes()).ok()

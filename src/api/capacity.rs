@@ -91,12 +91,12 @@ const RESOURCES: &[Resource] = &[
     },
 ];
 
-/// The distance of the cluster from its limits.
+/// The resource usage of the cluster, compared with its limits.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Capacity {
     /// One item for each resource.
     items: Vec<CapacityItem>,
-    /// The members that are not included.
+    /// The members that did not report their usage, and so are not included in `items`.
     incomplete: Vec<UnmeasuredNode>,
 }
 
@@ -113,9 +113,9 @@ struct CapacityItem {
     share: Option<f64>,
     /// The node that reported the highest share.
     node_id: Option<u64>,
-    /// The configuration key or other setting to look at.
+    /// The configuration key or other setting that affects this resource.
     knob: &'static str,
-    /// The next step if the share is high.
+    /// The recommended action if `share` is high.
     advice: &'static str,
 }
 

@@ -32,7 +32,7 @@ use super::openapi::Operation;
 use super::problem::Problem;
 use crate::live::state::AgentState;
 
-/// No parameters.
+/// The query of an endpoint that has no parameters. Any parameter is rejected.
 #[derive(Debug, serde::Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoQuery {}
@@ -49,8 +49,7 @@ pub(crate) struct Cluster {
     /// The feature level that every node supports, as finalized after the last upgrade.
     feature_level: u16,
     last_log_index: u64,
-    /// Milliseconds since the responding node last heard from the leader or, if it is the leader,
-    /// from a quorum.
+    /// Milliseconds since the responding node last had contact with the leader or, if it is the leader, with a quorum.
     leader_contact_ms: Option<u64>,
     leader_id: Option<u64>,
     /// The ID of the responding node.
@@ -115,7 +114,8 @@ impl AgentCounts {
             (AgentState::Disconnected, _) => &mut self.disconnected,
         };
         *count += 1;
-        // A supervisor reports APPLIED after a rollback, and while its collector crashes.
+        // The latest status is not enough: a supervisor also reports APPLIED after it has rolled back, and while its
+        // collector crashes. So also check whether the desired version failed earlier.
         let is_desired = |hash| {
             let desired = view.fleet.desired(record).version;
             desired.is_some_and(|version| version.hash == hash)
@@ -128,20 +128,20 @@ impl AgentCounts {
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
-    let mut specs = snapshots::operations();
-    specs.extend(join::operations());
-    specs.extend(join_tokens::operations());
-    specs.extend(members::operations());
-    specs.extend(leader::operations());
-    specs.push(leases::operation());
-    specs.push(sessions::operation());
-    specs.push(
+    let mut operations = snapshots::operations();
+    operations.extend(join::operations());
+    operations.extend(join_tokens::operations());
+    operations.extend(members::operations());
+    operations.extend(leader::operations());
+    operations.push(leases::operation());
+    operations.push(sessions::operation());
+    operations.push(
         Operation::get("/api/v1/cluster", "show_cluster", "Get the cluster status")
             .description("Also works without a leader.")
             .query::<NoQuery>()
             .response::<Cluster>(200, "The responding node's view of the cluster"),
     );
-    specs
+    operations
 }
 
 /// `GET /cluster`.
@@ -156,11 +156,11 @@ pub(crate) async fn show(
     let (sessions, agents_by_state) = counted;
     let unreachable = api.backend.unreachable();
     let progress = progress.unwrap_or_default();
-    let nodes = ids(&view, &status);
+    let nodes = member_ids(&view, &status);
     let nodes = nodes.into_iter().map(|id| {
         let sessions = sessions.get(&id).copied().unwrap_or(0);
-        let mut node = node(&view, &status, &progress, id, sessions);
-        // Without a quorum, the failure of a node cannot be recorded in the fleet.
+        let mut node = describe_node(&view, &status, &progress, id, sessions);
+        // Without a quorum, node failures cannot be recorded in the fleet, so use this node's own observations.
         node.live &= status.quorum || !unreachable.contains(&id);
         node
     });
@@ -181,9 +181,10 @@ pub(crate) async fn show(
     }))
 }
 
-/// Returns the IDs of all live nodes, peers and Raft members. This excludes the nodes of the
-/// original cluster, whose records remain in a restored fleet.
-pub(super) fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
+/// Returns the IDs of all live nodes, peers and Raft members.
+///
+/// After a restore from a backup, the fleet still has records of the old cluster's nodes. Those are excluded.
+pub(super) fn member_ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     let registered = view.fleet.nodes().filter(|node| node.live);
     let registered = registered.map(|node| node.id);
     let peers = view.fleet.peers().map(|peer| peer.id);
@@ -191,7 +192,8 @@ pub(super) fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     registered.chain(peers).chain(members).collect()
 }
 
-pub(super) fn node(
+/// Builds the API representation of the node `id`, which owns `sessions` agent sessions.
+pub(super) fn describe_node(
     view: &View,
     status: &RaftStatus,
     progress: &Progress,
@@ -200,18 +202,18 @@ pub(super) fn node(
 ) -> ClusterNode {
     let registered = view.fleet.node(id);
     let peer = view.fleet.peer(id);
-    let text = |of: fn(&records::Node) -> &Arc<str>| {
-        registered.map_or_else(|| Arc::from(""), |node| of(node).clone())
+    let node_text = |field: fn(&records::Node) -> &Arc<str>| {
+        registered.map_or_else(|| Arc::from(""), |node| field(node).clone())
     };
     ClusterNode {
-        admin_address: text(|node| &node.admin_address),
+        admin_address: node_text(|node| &node.admin_address),
         feature_level: peer.map(|peer| peer.level),
         held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
         live: registered.is_some_and(|node| node.live),
-        name: text(|node| &node.name),
-        opamp_address: text(|node| &node.opamp_address),
+        name: node_text(|node| &node.name),
+        opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
         role: if status.voters.contains(&id) {
             "voter"
@@ -219,19 +221,20 @@ pub(super) fn node(
             "learner"
         },
         sessions,
-        version: text(|node| &node.version),
+        version: node_text(|node| &node.version),
     }
 }
 
+/// Returns the number of committed entries that the node `id` lacks, or `None` if its progress is unknown.
 fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Option<u64> {
     let committed = progress.committed_index.max(status.committed_index);
-    let reached = if id == status.node {
+    let node_index = if id == status.node {
         view.applied_index
     } else {
         let mut reached = progress.reached.iter();
         reached.find(|(node, _)| *node == id)?.1
     };
-    Some(committed.saturating_sub(reached))
+    Some(committed.saturating_sub(node_index))
 }
 
 /// Counts valid sessions by node and agents by state, yielding periodically.

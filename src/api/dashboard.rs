@@ -10,18 +10,20 @@ use sha2::{Digest, Sha256};
 
 use super::problem::{Code, Problem};
 
-/// Mantine and CodeMirror insert style elements. Scripts must be files of this node.
-const POLICY: &str = "default-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'";
+/// The content security policy. Scripts must be files from this node. Inline styles are allowed because the UI
+/// libraries Mantine and CodeMirror insert them.
+const SECURITY_POLICY: &str =
+    "default-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'";
 
 /// First path segments that never belong to the dashboard.
-const RESERVED: [&str; 3] = ["api", "health", "metrics"];
+const RESERVED_SEGMENTS: [&str; 3] = ["api", "health", "metrics"];
 
 /// The names of files below this path contain a hash of their content.
 const ASSETS: &str = "/assets/";
 
 const INDEX: &str = "/index.html";
 
-const NOT_BUILT: &str = "<!doctype html><html lang=\"en\"><title>Ampora</title>\
+const NOT_BUILT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>Ampora</title>\
     <h1>This build of Ampora has no dashboard</h1>\
     <p>Install npm and Node.js 20.19 or later, and run <code>AMPORA_DASHBOARD=require cargo build</code>.\
     <p>The command line and the <a href=\"/api/docs\">REST API</a> work without it.";
@@ -37,10 +39,10 @@ impl std::fmt::Debug for Dashboard {
 }
 
 impl Dashboard {
-    /// Answers a `GET` request, or returns `None` if the path is reserved. Unknown paths get the index, because
-    /// the browser does the routing.
+    /// Answers a `GET` request, or returns `None` if the path is reserved. Unknown paths return `index.html`, because
+    /// the dashboard does its routing in the browser.
     pub(super) fn get(self, path: &str, request: &HeaderMap) -> Option<Response> {
-        if RESERVED.contains(&path.split('/').nth(1)?) {
+        if RESERVED_SEGMENTS.contains(&path.split('/').nth(1)?) {
             return None;
         }
         let find = |path: &str| self.0.iter().find(|(name, _)| *name == path);
@@ -50,13 +52,13 @@ impl Dashboard {
                 Problem::new(Code::NotFound, "this version has no such file").into_response()
             }
             (Some((name, gzip)), _) | (None, Some((name, gzip))) => {
-                file(name, gzip, request).into_response()
+                file_response(name, gzip, request).into_response()
             }
             (None, None) => {
-                ([(header::CONTENT_TYPE, media_type(INDEX))], NOT_BUILT).into_response()
+                ([(header::CONTENT_TYPE, media_type(INDEX))], NOT_BUILT_PAGE).into_response()
             }
         };
-        let policy = HeaderValue::from_static(POLICY);
+        let policy = HeaderValue::from_static(SECURITY_POLICY);
         response
             .headers_mut()
             .insert(header::CONTENT_SECURITY_POLICY, policy);
@@ -64,7 +66,11 @@ impl Dashboard {
     }
 }
 
-fn file(name: &str, gzip: &'static [u8], request: &HeaderMap) -> Result<Response, Problem> {
+fn file_response(
+    name: &str,
+    gzip: &'static [u8],
+    request: &HeaderMap,
+) -> Result<Response, Problem> {
     let mut response = Response::builder()
         .header(header::CONTENT_TYPE, media_type(name))
         .header(header::VARY, "Accept-Encoding");
@@ -72,9 +78,10 @@ fn file(name: &str, gzip: &'static [u8], request: &HeaderMap) -> Result<Response
     if name.starts_with(ASSETS) {
         response = response.header(header::CACHE_CONTROL, "public, max-age=31536000, immutable");
     } else {
-        // The tag is weak because it stands for both encodings.
+        // The ETag is weak because it is the same for the compressed and the uncompressed response.
         let tag = format!("W/\"{}\"", hex::encode(&Sha256::digest(gzip)[..16]));
-        is_cached = list(request, header::IF_NONE_MATCH).any(|cached_tag| cached_tag == tag);
+        is_cached =
+            header_items(request, header::IF_NONE_MATCH).any(|cached_tag| cached_tag == tag);
         response = response
             .header(header::CACHE_CONTROL, "no-cache")
             .header(header::ETAG, tag);
@@ -83,7 +90,7 @@ fn file(name: &str, gzip: &'static [u8], request: &HeaderMap) -> Result<Response
         response
             .status(StatusCode::NOT_MODIFIED)
             .body(Body::empty())
-    } else if list(request, header::ACCEPT_ENCODING).any(allows_gzip) {
+    } else if header_items(request, header::ACCEPT_ENCODING).any(allows_gzip) {
         response
             .header(header::CONTENT_ENCODING, "gzip")
             .body(gzip.into())
@@ -97,7 +104,7 @@ fn file(name: &str, gzip: &'static [u8], request: &HeaderMap) -> Result<Response
 }
 
 /// Iterates over the comma-separated items of a header.
-fn list(headers: &HeaderMap, name: header::HeaderName) -> impl Iterator<Item = &str> {
+fn header_items(headers: &HeaderMap, name: header::HeaderName) -> impl Iterator<Item = &str> {
     let lines = headers
         .get_all(name)
         .into_iter()
@@ -105,6 +112,7 @@ fn list(headers: &HeaderMap, name: header::HeaderName) -> impl Iterator<Item = &
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }
 
+/// Returns whether an item of `Accept-Encoding` is `gzip` with a weight other than zero.
 fn allows_gzip(item: &str) -> bool {
     let (coding, weight) = item.split_once(';').unwrap_or((item, "q=1"));
     coding.trim().eq_ignore_ascii_case("gzip") && weight.trim().trim_end_matches(['0', '.']) != "q="
@@ -129,7 +137,7 @@ mod tests {
     use super::*;
     use crate::api::{settings::Settings, testing::TestApp};
 
-    /// A node whose files contain their own paths.
+    /// Creates a node with a dashboard in which each file contains its own path.
     fn app() -> TestApp {
         let files = [INDEX, "/assets/a-1.js"].map(|path| {
             let mut gzip = Vec::new();
@@ -146,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_page_is_the_index_and_is_revalidated() {
+    async fn every_page_path_returns_the_index_with_an_etag() {
         let app = app();
         for path in [
             "/",
@@ -157,7 +165,7 @@ mod tests {
         ] {
             let page = app.request(Method::GET, path).send().await;
             assert_eq!(page.body, INDEX, "{path}");
-            assert_eq!(page.header("content-security-policy"), POLICY);
+            assert_eq!(page.header("content-security-policy"), SECURITY_POLICY);
             assert_eq!(page.header("cache-control"), "no-cache");
             let again = app
                 .request(Method::GET, path)
@@ -194,10 +202,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_build_without_the_dashboard_says_how_to_get_it() {
+    async fn a_build_without_the_dashboard_serves_build_instructions() {
         assert_eq!(
             TestApp::new().request(Method::GET, "/").send().await.body,
-            NOT_BUILT
+            NOT_BUILT_PAGE
         );
     }
 }

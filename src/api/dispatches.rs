@@ -1,4 +1,7 @@
 //! `/dispatches`: sends instructions to agents and reports the state of their deliveries.
+//!
+//! A *dispatch* is one instruction, such as a restart, for any number of agents. It has one *delivery* per agent. For a
+//! selector, the deliveries are created in steps, which is called *expanding* the dispatch.
 
 mod recipients;
 pub(super) mod response;
@@ -8,7 +11,7 @@ mod target;
 use std::sync::Arc;
 
 use ampora_proto::capabilities::agent;
-use ampora_raft::fleet::limits::{EXPAND_LOOKED_AT_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
+use ampora_raft::fleet::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateDispatch, Proposal};
@@ -37,7 +40,7 @@ use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 
 /// The default for `expires_in_seconds`.
-const EXPIRES_DEFAULT_S: u64 = 3600;
+const DEFAULT_EXPIRY_SECONDS: u64 = 3600;
 
 /// Pagination parameters for dispatches and deliveries.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -96,15 +99,15 @@ struct NoOptions {}
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 enum RestartPace {
-    /// In batches, each after the agents of the previous one are healthy again.
+    /// In batches. Each batch starts once the agents of the previous batch are healthy again.
     SlowStart,
-    /// All agents now.
+    /// All agents at the same time.
     AllAtOnce,
 }
 
 impl NewAction {
     /// Validates the action and returns it with the capability bits that it requires.
-    fn read(self) -> Result<(Action, u64), Problem> {
+    fn into_action(self) -> Result<(Action, u64), Problem> {
         match (self.restart, self.push_config, self.custom_message) {
             (Some(NoOptions {}), None, None) => {
                 Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND))
@@ -112,7 +115,7 @@ impl NewAction {
             (None, Some(NoOptions {}), None) => {
                 Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG))
             }
-            (None, None, Some(message)) => Ok((message.read()?, 0)),
+            (None, None, Some(message)) => Ok((message.into_action()?, 0)),
             _ => Err(Problem::at(
                 Code::ValidationFailed,
                 "/action",
@@ -123,7 +126,7 @@ impl NewAction {
 }
 
 impl NewMessage {
-    fn read(self) -> Result<Action, Problem> {
+    fn into_action(self) -> Result<Action, Problem> {
         let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
         if self.capability.is_empty() {
             return Err(invalid(
@@ -147,7 +150,9 @@ impl NewMessage {
 
 /// Converts `expires_in_seconds` to milliseconds.
 fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
-    let expiry_ms = seconds.unwrap_or(EXPIRES_DEFAULT_S).saturating_mul(1000);
+    let expiry_ms = seconds
+        .unwrap_or(DEFAULT_EXPIRY_SECONDS)
+        .saturating_mul(1000);
     if !(EXPIRY_MIN_MS..=EXPIRY_MAX_MS).contains(&expiry_ms) {
         return Err(Problem::at(
             Code::ValidationFailed,
@@ -168,8 +173,8 @@ pub(crate) async fn create(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewDispatch = write.json()?;
-    let query = query.or_max(form.max_affected);
-    let (action, requires) = form.action.read()?;
+    let query = query.with_max_affected(form.max_affected);
+    let (action, requires) = form.action.into_action()?;
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
     let (choice, chosen) = form.target.resolve(&api).await?;
     let index = api.index().await?;
@@ -181,15 +186,15 @@ pub(crate) async fn create(
         requires,
     )
     .await;
-    // A repeated request gets its first result, even if more agents match by now.
+    // A replayed request returns its original result, even if more agents match by now.
     let key = write
         .origin
         .idempotency
         .as_ref()
-        .map(|sent| RowKey::Idempotency(sent.key.clone()));
-    let is_repeated = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
-    if query.is_dry_run() || !is_repeated {
-        recipients.check(query.max())?;
+        .map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
+    let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
+    if query.is_dry_run() || !is_replay {
+        recipients.check_max_affected(query.max())?;
     }
     if query.is_dry_run() {
         return Ok(Json(recipients.dry_run()).into_response());
@@ -254,7 +259,9 @@ async fn finish_if_unmatched(
         after = stride.next;
         tokio::task::yield_now().await;
     }
-    let steps = view.fleet.agents_len() / EXPAND_LOOKED_AT_MAX + 2;
+    // Each step scans up to `EXPAND_SCAN_MAX` agents. Allow one more step for the remainder, and one to read the
+    // result.
+    let steps = view.fleet.agents_len() / EXPAND_SCAN_MAX + 2;
     for _ in 0..steps {
         let current = api.backend.view().fleet.dispatch(created.id).cloned();
         let Some(current) = current else {

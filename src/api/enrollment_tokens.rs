@@ -29,7 +29,7 @@ use super::tokens::{TokenExpiry, TokenListQuery, after, generate_secret, validat
 use crate::access::secrets;
 use crate::view::timestamp::rfc3339;
 
-/// Labels in their stored form.
+/// Labels as they are stored: pairs of key and value, sorted by key.
 type Labels = Vec<(Arc<str>, Arc<str>)>;
 
 /// A request to create an enrollment token.
@@ -68,7 +68,7 @@ pub(crate) struct EnrollmentTokenBody {
     id: Arc<str>,
     labels: BTreeMap<Arc<str>, Arc<str>>,
     name: Arc<str>,
-    /// `active`, `spent` or `expired`.
+    /// `active`, `spent` (no uses are left) or `expired`.
     state: &'static str,
     /// The secret. Returned only on creation, and not when the request is replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,6 +79,7 @@ pub(crate) struct EnrollmentTokenBody {
     uses: Option<u32>,
 }
 
+/// Maximum lifetime of a token that an operator creates: 24 hours. Longer lifetimes need the admin role.
 const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 
 const COLLECTION_PATH: &str = "/api/v1/enrollment-tokens";
@@ -184,7 +185,7 @@ pub(crate) async fn create(
         uses: form.uses,
         expires_at_ms: expiry.at_ms,
         expires_wall_ms: expiry.wall_ms,
-        labels: labels(form.labels.unwrap_or_default())?,
+        labels: validate_labels(form.labels.unwrap_or_default())?,
         created_ms: now.wall_ms,
         created_by: write.origin.actor.clone(),
     };
@@ -216,7 +217,7 @@ pub(crate) async fn delete(
 }
 
 /// Validates the server labels of a token and returns them sorted by key.
-fn labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
+fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
     let bytes: usize = requested
         .iter()
         .map(|(key, value)| key.len() + value.len())
@@ -233,12 +234,12 @@ fn labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
     }
     let is_valid =
         |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
-    let is_bad = |(key, value): &(&String, &String)| {
+    let is_invalid = |(key, value): &(&String, &String)| {
         key.is_empty()
             || !is_valid(key, SERVER_LABEL_KEY_BYTES_MAX)
             || !is_valid(value, SERVER_LABEL_VALUE_BYTES_MAX)
     };
-    if requested.iter().any(|label| is_bad(&label)) {
+    if requested.iter().any(|label| is_invalid(&label)) {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/labels",

@@ -51,7 +51,7 @@ impl FromRequestParts<Api> for ClientAddr {
 /// A mutating request, with its headers, buffered body and idempotency key.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRequest {
-    /// The headers.
+    /// The request headers.
     pub(crate) headers: HeaderMap,
     /// The whole body.
     pub(crate) body: Bytes,
@@ -112,7 +112,7 @@ impl WriteRequest {
         }
     }
 
-    /// Returns the origin without its idempotency key, for steps that are inherently idempotent.
+    /// Returns the origin without its idempotency key, for additional proposals that are safe to repeat.
     pub(crate) fn step_origin(&self) -> Origin {
         Origin {
             idempotency: None,
@@ -193,6 +193,7 @@ impl WriteRequest {
                 let detail = "too many request bodies are being received";
                 return Err(Problem::new(Code::Overloaded, detail));
             };
+            // A slow upload must not occupy one of the permits for concurrent requests.
             permit.release();
             let limits = &api.settings.limits;
             read(&parts.headers, body, bytes_max, limits.body_timeout).await?
@@ -214,7 +215,7 @@ impl WriteRequest {
             headers: parts.headers,
             body,
             origin: Origin {
-                request_id: recorded_id(&request_id, &caller),
+                request_id: audit_request_id(&request_id, &caller),
                 actor: caller.actor,
                 idempotency: Some(key),
             },
@@ -223,7 +224,7 @@ impl WriteRequest {
     }
 }
 
-/// A read request that depends on the caller's role or must be audited.
+/// A read request whose response depends on the caller's role, or that must be audited.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadRequest {
     /// The authenticated caller.
@@ -241,7 +242,7 @@ impl ReadRequest {
     pub(crate) async fn audit(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
         let origin = Origin {
             actor: self.caller.actor.clone(),
-            request_id: recorded_id(&self.request_id, &self.caller),
+            request_id: audit_request_id(&self.request_id, &self.caller),
             idempotency: None,
         };
         let audited = proposal.by_operator(self.client.0.to_string().into());
@@ -265,7 +266,7 @@ impl FromRequestParts<Api> for ReadRequest {
 pub(crate) const TOKEN_SEPARATOR: char = '@';
 
 /// Appends the token ID to a request ID for the audit record, because token names are not unique.
-fn recorded_id(request_id: &str, caller: &Caller) -> Arc<str> {
+fn audit_request_id(request_id: &str, caller: &Caller) -> Arc<str> {
     Arc::from(format!("{request_id}{TOKEN_SEPARATOR}{}", caller.token))
 }
 
@@ -330,8 +331,8 @@ pub(super) async fn read(
     }
 }
 
-/// Query parameters. The types reject unknown ones, so a misspelled filter never matches
-/// everything.
+/// Extracts query parameters. Each query type rejects unknown parameters, so that a misspelled filter is an error
+/// instead of matching everything.
 #[derive(Clone, Debug)]
 pub(crate) struct QueryParams<T>(pub(crate) T);
 
@@ -350,7 +351,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for QueryParams<T> {
     }
 }
 
-/// Path parameters.
+/// Extracts path parameters.
 #[derive(Clone, Debug)]
 pub(crate) struct PathParams<T>(pub(crate) T);
 
@@ -373,7 +374,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for PathParams<T> {
 ///
 /// # Errors
 /// Returns 400 with `pointer` if the text is not an RFC 3339 time.
-pub(crate) fn time_parameter(text: &str, pointer: &str) -> Result<u64, Problem> {
+pub(crate) fn parse_time_parameter(text: &str, pointer: &str) -> Result<u64, Problem> {
     parse_rfc3339(text).ok_or_else(|| {
         let text = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
         Problem::at(Code::InvalidParameter, pointer, text)

@@ -1,4 +1,4 @@
-//! The API representation of configuration check findings, which never fail a request.
+//! The API representation of findings: the errors and warnings that a check of a collector configuration reports.
 
 use ampora_proto::config::Files;
 use serde::Serialize;
@@ -31,7 +31,8 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    /// Returns the finding as a location in an upload, if it is an error.
+    /// Converts the finding into an error detail that points into the uploaded `files`. Returns `None` unless its
+    /// severity is `error`.
     pub(crate) fn as_error(&self, files: &Files) -> Option<ProblemDetail> {
         let at = files.iter().position(|file| file.name == self.file)?;
         (self.severity == check::Severity::Error.name()).then(|| ProblemDetail {
@@ -44,7 +45,7 @@ impl Finding {
 
     /// Converts a finding, resolving its file name and redacting its message.
     pub(crate) fn of(files: &Files, found: check::Finding) -> Finding {
-        let location = found.place;
+        let location = found.location;
         let file = files.iter().nth(location.file);
         Finding {
             column: location.column,

@@ -1,7 +1,7 @@
-//! Read consistency.
+//! Implements `?consistent=true` and the response headers that report how current a read is.
 //!
-//! Reads are local by default, and response headers report how current the node is. With
-//! `?consistent=true`, a read first waits for all changes acknowledged before the request.
+//! By default, a read uses this node's copy of the state, which may lag behind the leader. With `?consistent=true`, a
+//! read first waits for all changes acknowledged before the request.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -22,8 +22,9 @@ pub(crate) const LEADER_CONTACT: HeaderName = HeaderName::from_static("ampora-le
 /// Present if no leader with a quorum is known, so that the response may be outdated.
 pub(crate) const STALE: HeaderName = HeaderName::from_static("ampora-stale");
 
-/// Waits for a read barrier if requested, runs the handler, and adds the freshness headers.
-pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Response {
+/// Runs the handler of a read, and adds the freshness headers. With `consistent=true`, first waits until this node has
+/// caught up with the leader.
+pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         return next.run(request).await;
     }

@@ -1,6 +1,7 @@
 //! Computes fleet gauges when metrics are scraped.
 //!
-//! Only one scrape computes them at a time. Counting uses at most 10% of the time at any scrape rate.
+//! Only one scrape computes them at a time. After each computation, the values are reused for nine times as long as it
+//! took, so that frequent scrapes keep a thread busy for at most 10% of the time.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use crate::telemetry::names;
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
 const STRIDE: usize = 64;
 
-/// Counting may use at most `1 / SHARE` of the time.
+/// Counting may use at most `1 / TIME_DIVISOR` of the time.
 const TIME_DIVISOR: u64 = 10;
 
 /// The earliest boot time, in milliseconds, at which the gauges may be recomputed.
@@ -52,21 +53,21 @@ pub(super) async fn sample(api: &Api) {
     if began_ms < *next_ms {
         return;
     }
-    count_all(api).await;
+    update_gauges(api).await;
     let ended_ms = api.backend.now().boot_ms;
     let took_ms = ended_ms.saturating_sub(began_ms);
     *next_ms = ended_ms + took_ms * (TIME_DIVISOR - 1);
 }
 
-async fn count_all(api: &Api) {
+async fn update_gauges(api: &Api) {
     let status = api.backend.status();
     let is_leader = status.leader == Some(status.node);
     metrics::gauge!(names::RAFT_TERM).set(to_gauge(status.term));
     metrics::gauge!(names::RAFT_LEADER).set(f64::from(u8::from(is_leader)));
     metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(to_gauge(status.last_log_index));
     metrics::gauge!(names::RAFT_APPLIED_INDEX).set(to_gauge(status.applied_index));
-    replication_lag(&status);
-    // A series cannot be deleted, and would keep the last lag of a removed node.
+    set_replication_lag(&status);
+    // A metric series cannot be deleted, so reset the lag of removed nodes. Otherwise, the last value would remain.
     for (peer, _) in api.backend.view().fleet.removed_peers() {
         metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(0.0);
     }
@@ -85,11 +86,11 @@ async fn count_all(api: &Api) {
     ] {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
-    count_rollouts(&api.backend.view().fleet);
-    set(&count(api).await);
+    set_rollout_gauges(&api.backend.view().fleet);
+    set_agent_gauges(&count_fleet(api).await);
 }
 
-fn count_rollouts(fleet: &Fleet) {
+fn set_rollout_gauges(fleet: &Fleet) {
     let mut counts = BTreeMap::from(phase::STATES.map(|state| (state, 0_u32)));
     for record in fleet.rollout_records(None) {
         *counts.entry(phase::state(fleet, record)).or_default() += 1;
@@ -100,7 +101,7 @@ fn count_rollouts(fleet: &Fleet) {
 }
 
 /// Sets the replication lag gauges. Followers report zero, which clears values from earlier terms.
-fn replication_lag(status: &RaftStatus) {
+fn set_replication_lag(status: &RaftStatus) {
     let members = status.voters.iter().chain(&status.learners);
     for peer in members.filter(|peer| **peer != status.node) {
         let matched = status.matched.iter().find(|(node, _)| node == peer);
@@ -110,7 +111,7 @@ fn replication_lag(status: &RaftStatus) {
     }
 }
 
-async fn count(api: &Api) -> GaugeCounts {
+async fn count_fleet(api: &Api) -> GaugeCounts {
     let local_node = api.backend.status().node;
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
@@ -126,12 +127,12 @@ async fn count(api: &Api) -> GaugeCounts {
     let mut after = None;
     loop {
         let stride = fleet.agent_records(after).take(STRIDE);
-        let last = after;
+        let previous = after;
         for record in stride {
             after = Some(record.uid);
             count_agent(&mut counts, record, &presenter, (fleet, local_node));
         }
-        if after == last {
+        if after == previous {
             return counts;
         }
         tokio::task::yield_now().await;
@@ -185,7 +186,7 @@ fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
     *count += 1;
 }
 
-fn set(counts: &GaugeCounts) {
+fn set_agent_gauges(counts: &GaugeCounts) {
     for (state, count) in [
         ("connected", counts.connected),
         ("stale", counts.stale),

@@ -31,7 +31,7 @@ impl Default for Hosts {
 impl Hosts {
     /// Allows the given names. Ports are ignored.
     pub fn named<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let names = names.into_iter().filter_map(host);
+        let names = names.into_iter().filter_map(normalize_host);
         Self::Named(Arc::new(names.collect()))
     }
 
@@ -52,7 +52,7 @@ impl Hosts {
         let Self::Named(names) = self else {
             return true;
         };
-        host(name).is_some_and(|host| {
+        normalize_host(name).is_some_and(|host| {
             let address = host.trim_start_matches('[').trim_end_matches(']');
             host == LOCALHOST || address.parse::<IpAddr>().is_ok() || names.contains(&host)
         })
@@ -60,7 +60,7 @@ impl Hosts {
 }
 
 /// Returns the host of `host:port` in lower case, without a trailing dot.
-fn host(name: &str) -> Option<String> {
+fn normalize_host(name: &str) -> Option<String> {
     let authority: Authority = name.parse().ok()?;
     if authority.as_str().contains('@') {
         return None;

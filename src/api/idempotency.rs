@@ -60,7 +60,7 @@ fn scoped_key(user: &str, key: &str) -> Arc<str> {
 }
 
 /// Derives the key for one of several proposals that a request makes.
-pub(crate) fn of_step(request: &Idempotency, step: &str) -> Idempotency {
+pub(crate) fn key_for_step(request: &Idempotency, step: &str) -> Idempotency {
     Idempotency {
         key: scoped_key(&request.key, step),
         digest: request.digest,
@@ -115,7 +115,7 @@ mod tests {
         body: b"x",
     };
 
-    fn with(key: &str) -> Result<Idempotency, Problem> {
+    fn with_key(key: &str) -> Result<Idempotency, Problem> {
         let mut headers = HeaderMap::new();
         if let Ok(key) = HeaderValue::from_str(key) {
             headers.insert(HEADER, key);
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn supplied_key_is_scoped_to_the_token_and_missing_key_is_generated() {
-        let supplied = with("k 1").unwrap().key;
+        let supplied = with_key("k 1").unwrap().key;
         assert_eq!(supplied, scoped_key(REQUEST.user, "k 1"));
         assert_ne!(supplied, scoped_key("other", "k 1"));
         assert_ne!(supplied, scoped_key(REQUEST.user, "k 2"));
@@ -135,9 +135,12 @@ mod tests {
 
     #[test]
     fn empty_long_and_repeated_keys_are_refused() {
-        assert!(with(&"k".repeat(128)).is_ok());
+        assert!(with_key(&"k".repeat(128)).is_ok());
         for bad in ["", &"k".repeat(129)] {
-            assert_eq!(with(bad).unwrap_err().code(), Code::IdempotencyKeyInvalid);
+            assert_eq!(
+                with_key(bad).unwrap_err().code(),
+                Code::IdempotencyKeyInvalid
+            );
         }
         let mut headers = HeaderMap::new();
         headers.append(HEADER, HeaderValue::from_static("a"));

@@ -1,4 +1,4 @@
-//! Keeps the index of agents current for the handlers and the event stream.
+//! Maintains the in-memory index of agents that the handlers and the event stream query.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::live::state::StateContext;
 use crate::live::trend::Trend;
 use crate::tasks::Tasks;
 
-/// The maximum number of queries that scan the index at the same time. Agents need the other cores.
+/// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
 /// The state that a node derives from the fleet for operators.
 pub(super) struct LiveState {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
     scans: Arc<Semaphore>,
-    /// Counts and suggestions run one at a time, which leaves a permit of `scans` for lists.
+    /// Lets only one count or suggestion query run at a time, so that a permit of `scans` remains for list queries.
     count_limiter: Arc<Semaphore>,
     pub(super) bus: EventBus,
     pub(super) faults: FaultCache,
@@ -64,7 +64,7 @@ impl Api {
             return Ok(Arc::clone(&index));
         }
         let view = self.backend.view();
-        // The thread owns the lock, so its work is kept if the request is cancelled.
+        // The blocking thread owns the lock guard, so the updated index is stored even if the request is cancelled.
         blocking(move || {
             *index = Arc::new(index.advance(&view.fleet, view.applied_index, context));
             Arc::clone(&index)
@@ -72,7 +72,7 @@ impl Api {
         .await
     }
 
-    /// Returns a handle for counting, whose scans never take all permits.
+    /// Returns a handle whose scans run one at a time, so that count queries cannot block list queries.
     pub(super) fn for_counts(mut self) -> Self {
         let limiter = || Arc::clone(&self.live.count_limiter);
         self.scan_limiter.get_or_insert_with(limiter);

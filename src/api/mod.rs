@@ -1,8 +1,8 @@
 //! The REST API, health probes and metrics, served from a [`backend::Backend`].
 //!
-//! A handler validates the request, submits a proposal and converts the outcome to a response.
-//! Handlers do not depend on the consensus adapter, sled or OpAMP messages. All durable state and
-//! decisions belong to the fleet.
+//! A handler validates the request, submits a proposal and converts the outcome to a response. Handlers do not depend
+//! on the consensus adapter, sled or OpAMP messages. All durable state and decisions belong to the fleet, the state
+//! machine that Raft replicates. A proposal is a requested change to the fleet.
 
 use std::sync::Arc;
 

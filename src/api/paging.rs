@@ -16,7 +16,7 @@ pub const LIMIT_DEFAULT: usize = 100;
 pub const LIMIT_MAX: usize = 1000;
 /// The version of the token format.
 const VERSION: u8 = 1;
-/// Bytes in a token besides the key: version, list, filter hash and checksum.
+/// The number of bytes in a token apart from the key: the version, list kind, filter hash and checksum.
 const OVERHEAD: usize = 1 + 1 + FILTER_BYTES + CHECKSUM_BYTES;
 const FILTER_BYTES: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
@@ -124,8 +124,8 @@ impl PageRequest {
         bytes.extend([VERSION, self.list as u8]);
         bytes.extend(self.filter);
         bytes.extend(key);
-        let sum: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(&bytes));
-        bytes.extend(sum);
+        let checksum: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(&bytes));
+        bytes.extend(checksum);
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
@@ -138,23 +138,23 @@ impl PageRequest {
         let Some(token) = token else {
             return Ok(None);
         };
-        let refuse = |why: &str| Problem::at(Code::ContinueInvalid, "/query/continue", why);
+        let invalid = |why: &str| Problem::at(Code::ContinueInvalid, "/query/continue", why);
         if token.len() > TOKEN_CHARS_MAX {
-            return Err(refuse("the token is too long"));
+            return Err(invalid("the token is too long"));
         }
         let bytes = URL_SAFE_NO_PAD
             .decode(token)
-            .map_err(|_| refuse("the token is malformed"))?;
+            .map_err(|_| invalid("the token is malformed"))?;
         if bytes.len() < OVERHEAD {
-            return Err(refuse("the token is malformed"));
+            return Err(invalid("the token is malformed"));
         }
-        let (body, sum) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
+        let (body, checksum) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
         let expected: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(body));
-        if sum != expected || body[0] != VERSION {
-            return Err(refuse("the token is malformed"));
+        if checksum != expected || body[0] != VERSION {
+            return Err(invalid("the token is malformed"));
         }
         if body[1] != self.list as u8 || body[2..2 + FILTER_BYTES] != self.filter {
-            return Err(refuse(
+            return Err(invalid(
                 "the token was issued for another list or other filters",
             ));
         }
@@ -184,11 +184,11 @@ pub fn take<T, K: AsRef<[u8]>>(
     key: impl Fn(&T) -> K,
 ) -> (Vec<T>, Option<String>) {
     let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
-    let more = page_items.len() > page.limit;
+    let has_more = page_items.len() > page.limit;
     page_items.truncate(page.limit);
     let next = page_items
         .last()
-        .filter(|_| more)
+        .filter(|_| has_more)
         .map(|last| page.token(key(last).as_ref()));
     (page_items, next)
 }
@@ -205,9 +205,9 @@ mod tests {
 
     #[test]
     fn limits_out_of_range_are_refused() {
-        for bad in ["0", "1001", "-1", "ten", "", "99999999999999999999"] {
-            let problem = PageRequest::new(ListKind::Agents, Some(bad), &[]).unwrap_err();
-            assert_eq!(problem.code(), Code::InvalidParameter, "{bad}");
+        for invalid_limit in ["0", "1001", "-1", "ten", "", "99999999999999999999"] {
+            let problem = PageRequest::new(ListKind::Agents, Some(invalid_limit), &[]).unwrap_err();
+            assert_eq!(problem.code(), Code::InvalidParameter, "{invalid_limit}");
         }
         assert_eq!(
             PageRequest::new(ListKind::Agents, Some("1000"), &[])
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_another_list_or_filter_is_refused() {
+    fn a_token_issued_for_another_list_or_filter_is_refused() {
         let token = page(ListKind::Agents, &[Some("a"), None]).token(b"key");
         assert_eq!(
             page(ListKind::Agents, &[Some("a"), None])

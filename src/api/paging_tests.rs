@@ -41,6 +41,7 @@ enum Mutation {
 }
 
 impl ListEndpoint {
+    /// Returns the request path, the response field that holds the items, and the JSON pointer to an item's key.
     fn path(self) -> (&'static str, &'static str, &'static str) {
         match self {
             ListEndpoint::Agents => ("/agents?selector=*", "items", "/instance_uid"),
@@ -116,9 +117,9 @@ impl ListEndpoint {
             }
             (ListEndpoint::Deliveries, Mutation::Add(n)) => {
                 app.agent(u128::from(n) + 1, &[]);
-                expand(app);
+                expand_first_dispatch(app);
             }
-            (ListEndpoint::Dispatches, Mutation::Remove(n)) => retire(app, n),
+            (ListEndpoint::Dispatches, Mutation::Remove(n)) => retire_dispatch(app, n),
             (
                 ListEndpoint::Configurations | ListEndpoint::Versions | ListEndpoint::Deliveries,
                 Mutation::Remove(_),
@@ -140,15 +141,15 @@ async fn remove_agent(app: &TestApp, n: u8) {
         Some(None) => {}
         None => return,
     }
-    let gone = app
+    let response = app
         .write(Method::DELETE, &format!("/agents/{uid}"))
         .send()
         .await;
-    assert_eq!(gone.status, 204);
+    assert_eq!(response.status, 204);
 }
 
 /// Advances time past the retention period and removes one dispatch.
-fn retire(app: &TestApp, n: u8) {
+fn retire_dispatch(app: &TestApp, n: u8) {
     let mut now = app.memory.now();
     now.fleet_ms += DISPATCH_KEPT_MS;
     app.set_now(now);
@@ -163,7 +164,7 @@ fn retire(app: &TestApp, n: u8) {
 }
 
 /// Creates the next deliveries of the first dispatch, which targets all agents.
-fn expand(app: &TestApp) {
+fn expand_first_dispatch(app: &TestApp) {
     let dispatch = DispatchId(1);
     let found = app.memory.view().fleet.dispatch(dispatch).cloned();
     if let Some(DispatchState::Expanding { cursor }) = found.map(|found| found.state) {
@@ -180,16 +181,16 @@ async fn check(
 ) {
     let app = TestApp::new();
     if list == ListEndpoint::Deliveries {
-        let all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
+        let restart_all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
         for n in initial {
             app.agent(u128::from(*n) + 1, &[]);
         }
         app.write(Method::POST, "/dispatches")
-            .json(&all)
+            .json(&restart_all)
             .send()
             .await
             .ok(202);
-        expand(&app);
+        expand_first_dispatch(&app);
     } else {
         app.version("edge", "first: 1\n").await;
         for n in initial {
@@ -197,7 +198,7 @@ async fn check(
         }
     }
     let mut always_present = list.current_items(&app);
-    let mut seen: BTreeMap<String, usize> = BTreeMap::new();
+    let mut times_returned: BTreeMap<String, usize> = BTreeMap::new();
     let mut token: Option<String> = None;
     let (path, field, name) = list.path();
     for page in 0.. {
@@ -215,7 +216,9 @@ async fn check(
             .clone();
         assert!(items.len() <= limit);
         for item in &items {
-            *seen.entry(text(item.pointer(name))).or_default() += 1;
+            *times_returned
+                .entry(key_text(item.pointer(name)))
+                .or_default() += 1;
         }
         match body["continue"].as_str() {
             Some(next) => token = Some(next.to_owned()),
@@ -228,15 +231,18 @@ async fn check(
             always_present.retain(|item| now.contains(item));
         }
     }
-    for (item, count) in &seen {
+    for (item, count) in &times_returned {
         assert_eq!(*count, 1, "{list:?} returned {item} more than once");
     }
     for item in always_present {
-        assert!(seen.contains_key(&item), "{list:?} omitted {item}");
+        assert!(
+            times_returned.contains_key(&item),
+            "{list:?} omitted {item}"
+        );
     }
 }
 
-fn text(item: Option<&Value>) -> String {
+fn key_text(item: Option<&Value>) -> String {
     let item = item.expect("the item should have a key");
     item.as_str()
         .map_or_else(|| item.to_string(), str::to_owned)

@@ -1,4 +1,5 @@
-//! Converts `If-Match` and `If-None-Match` to the revision that a change expects.
+//! Conditional requests: converts `If-Match` and `If-None-Match` to the revision that a resource must have for a change
+//! to apply.
 
 use http::{HeaderMap, HeaderValue, header};
 
@@ -28,24 +29,24 @@ pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Opti
             .filter(|revision| *revision != 0)
             .map(Some)
             .ok_or_else(|| {
-                refuse(
+                invalid_header(
                     "/headers/if-match",
                     "If-Match must be a single ETag of the resource, including its quotes",
                 )
             }),
         (None, Some("*")) => Ok(Some(0)),
-        (None, Some(_)) => Err(refuse(
+        (None, Some(_)) => Err(invalid_header(
             "/headers/if-none-match",
             "If-None-Match supports only *, which requires that the resource does not exist",
         )),
-        (Some(_), Some(_)) => Err(refuse(
+        (Some(_), Some(_)) => Err(invalid_header(
             "/headers/if-match",
             "send either If-Match or If-None-Match",
         )),
     }
 }
 
-fn refuse(pointer: &str, detail: &str) -> Problem {
+fn invalid_header(pointer: &str, detail: &str) -> Problem {
     Problem::at(Code::InvalidParameter, pointer, detail)
 }
 
@@ -59,7 +60,7 @@ fn single_header<'a>(
     };
     let value = value.to_str().ok().filter(|_| values.next().is_none());
     value.map(|value| Some(value.trim())).ok_or_else(|| {
-        refuse(
+        invalid_header(
             &format!("/headers/{name}"),
             "the header must occur once and be printable ASCII",
         )

@@ -90,17 +90,17 @@ pub(crate) async fn live() -> Json<Liveness> {
 /// `GET /health/ready`: returns 503 only during startup or if a subsystem has failed.
 pub(crate) async fn ready(State(api): State<Api>, request: Request) -> Response {
     let health = health(&api, &request);
-    let is_ready = health.started && worst(&health) != SubsystemState::Failed;
-    report(&health, is_ready)
+    let is_ready = health.started && worst_state(&health) != SubsystemState::Failed;
+    probe_response(&health, is_ready)
 }
 
 /// `GET /health/startup`: returns 503 until startup is complete.
 pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Response {
     let health = health(&api, &request);
-    report(&health, health.started)
+    probe_response(&health, health.started)
 }
 
-/// Returns the node's health. Only authenticated callers see the addresses of other servers.
+/// Returns the node's health. For unauthenticated callers, the addresses of other servers are removed from it.
 fn health(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
     if health.storage.reason.is_empty() && BackupAge::of(api).and_then(BackupAge::overdue).is_some()
@@ -122,7 +122,7 @@ fn health(api: &Api, request: &Request) -> NodeHealth {
     health
 }
 
-/// The text that precedes the database address in a reason.
+/// The text that precedes the database address in the reason for a subsystem's status.
 const ADDRESS_PREFIX: &str = "Postgres at ";
 
 /// Removes the database address and quoted names, such as user names, from a reason.
@@ -153,29 +153,29 @@ pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<
     Ok(response.into_response())
 }
 
-fn report(health: &NodeHealth, is_good: bool) -> Response {
-    let status = if is_good {
+fn probe_response(health: &NodeHealth, is_passing: bool) -> Response {
+    let status = if is_passing {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let status_name = match (health.started, worst(health)) {
+    let status_name = match (health.started, worst_state(health)) {
         (false, _) => "starting",
         (true, state) => state_name(state),
     };
     let body = HealthReport {
         parts: Subsystems {
-            history: part(&health.history),
-            opamp: part(&health.opamp),
-            raft: part(&health.raft),
-            storage: part(&health.storage),
+            history: subsystem_report(&health.history),
+            opamp: subsystem_report(&health.opamp),
+            raft: subsystem_report(&health.raft),
+            storage: subsystem_report(&health.storage),
         },
         status: status_name,
     };
     (status, Json(body)).into_response()
 }
 
-fn worst(health: &NodeHealth) -> SubsystemState {
+fn worst_state(health: &NodeHealth) -> SubsystemState {
     [
         &health.raft,
         &health.storage,
@@ -188,7 +188,7 @@ fn worst(health: &NodeHealth) -> SubsystemState {
     .unwrap_or(SubsystemState::Ok)
 }
 
-fn part(part: &SubsystemHealth) -> SubsystemReport {
+fn subsystem_report(part: &SubsystemHealth) -> SubsystemReport {
     SubsystemReport {
         reason: part.reason.clone(),
         status: state_name(part.state),

@@ -1,4 +1,5 @@
-//! Keeps viewers from probing redacted values with selectors that run on unredacted records.
+//! Prevents callers with the viewer role from guessing redacted values. Selectors are matched against unredacted
+//! records, so their results could reveal secrets.
 //!
 //! A glob such as `url=~'*:a*'` would reveal a password character by character, even though the
 //! name of the label is harmless.
@@ -11,10 +12,10 @@ use super::agents::{authorize_selector, parse_selector};
 use super::problem::{Code, Problem};
 use crate::view::redact;
 
-/// The number of records checked before yielding.
-const STRIDE: usize = 64;
+/// The number of records that are checked before the task yields to the runtime.
+const RECORDS_PER_YIELD: usize = 64;
 
-/// Checks that a caller may use a selector. `pointer` locates it in the request.
+/// Checks that a caller may use a selector. `pointer` is the selector's location in the request.
 ///
 /// # Errors
 ///
@@ -37,7 +38,7 @@ pub(super) async fn authorize(
     }
     let mut after = None;
     loop {
-        let records: Vec<_> = fleet.agents(after).take(STRIDE).collect();
+        let records: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
         let Some(last) = records.last() else {
             return Ok(());
         };

@@ -81,9 +81,9 @@ codes! {
     AgentNotFound = "agent_not_found", NOT_FOUND, false, "no such agent";
     /// The node already belongs to a cluster with other members.
     AlreadyMember = "already_member", CONFLICT, false, "the node is already a member";
-    /// Parts of a body were removed between its upload and its use.
+    /// Parts of an uploaded configuration were removed before its version was created.
     BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is incomplete";
-    /// The node that stores a reported body is unreachable, or the body was deleted.
+    /// The node that stores the agent's report is unreachable, or the report was deleted.
     BodyUnavailable = "body_unavailable", SERVICE_UNAVAILABLE, true, "the reported body is unavailable";
     /// Connected agents in the group lack components that the version uses; `errors` lists them.
     /// Set `allow_missing` to assign it anyway.
@@ -101,7 +101,8 @@ codes! {
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
     /// The token's role does not allow this.
     Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";
-    /// A gate has paused the rollout. Resume it or roll it back.
+    /// The rollout was paused because too many agents failed, became unhealthy or disconnected. Resume it or roll it
+    /// back.
     GateExceeded = "gate_exceeded", CONFLICT, false, "a gate has stopped the rollout";
     /// No group has this name.
     GroupNotFound = "group_not_found", NOT_FOUND, false, "no such group";
@@ -113,9 +114,9 @@ codes! {
     HoldsData = "holds_data", CONFLICT, false, "the node is not empty";
     /// The requested host is not an IP address, `localhost` or listed in `admin.hosts`.
     HostNotAllowed = "host_not_allowed", MISDIRECTED_REQUEST, false, "the host name is not allowed";
-    /// The key is empty, too long, or not printable ASCII.
+    /// The idempotency key is empty, too long, or not printable ASCII.
     IdempotencyKeyInvalid = "idempotency_key_invalid", BAD_REQUEST, false, "the idempotency key is not valid";
-    /// The key was used for another request.
+    /// The idempotency key was used for another request.
     IdempotencyKeyReused = "idempotency_key_reused", CONFLICT, false, "the idempotency key was used for another request";
     /// An internal error occurred.
     Internal = "internal", INTERNAL_SERVER_ERROR, false, "internal server error";
@@ -133,15 +134,15 @@ codes! {
     JoinRefused = "join_refused", CONFLICT, false, "the cluster rejected this node";
     /// The agent does not announce the capability that the action requires.
     LacksCapability = "lacks_capability", CONFLICT, false, "the agent lacks a required capability";
-    /// Without this token, no admin token would remain to create new ones.
+    /// Revoking this token would leave no admin token with which to create new tokens.
     LastAdminToken = "last_admin_token", CONFLICT, false, "the last admin token cannot be revoked";
-    /// A node does not support the feature level, or it is lower than the current one.
+    /// The feature level is not supported by every node, or is lower than the current level.
     LevelRefused = "level_refused", CONFLICT, false, "the feature level cannot be set";
-    /// A collection is full.
+    /// The maximum number of objects of this kind has been reached.
     LimitReached = "limit_reached", CONFLICT, false, "a limit of the fleet is reached";
     /// The path does not support this method.
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
-    /// The version is already settled in the group.
+    /// The version has already been rolled out to the group.
     NoChange = "no_change", CONFLICT, false, "no agent would change";
     /// No node with this id belongs to the cluster.
     NodeNotFound = "node_not_found", NOT_FOUND, false, "no such node";
@@ -171,19 +172,21 @@ codes! {
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
-    /// The request exceeds the invitation of the calling cluster; `detail` names the limit.
+    /// The invitation of the calling cluster does not allow this request; `detail` names the limit.
     RegionForbidden = "region_forbidden", FORBIDDEN, false, "the invitation does not allow this";
-    /// The name is in use, or the cluster already has another one.
+    /// The cluster name is in use, or the cluster already has a different name.
     RegionNameClash = "region_name_clash", CONFLICT, false, "the names of the clusters clash";
     /// No region or invitation has this name.
     RegionNotFound = "region_not_found", NOT_FOUND, false, "no such region";
     /// The region has given this cluster only the grant `read`.
     RegionReadOnly = "region_read_only", FORBIDDEN, false, "the region allows no changes";
-    /// The region gave no valid answer in time; `detail` says why and since when.
+    /// The region gave no valid answer in time; `detail` gives the cause and the start of the outage.
     RegionUnreachable = "region_unreachable", BAD_GATEWAY, true, "the region cannot be reached";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
-    /// The selector of a group uses a key of filters, such as `state`. Write `reported.KEY` or `server.KEY` for a label of that name.
+    /// The selector of a group uses a key that is reserved for filters, such as `state`. Write `reported.KEY` or
+    /// `server.KEY` for a label
+    /// of that name.
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
@@ -198,7 +201,7 @@ codes! {
     /// All agents in the group may already have the version. The rollout can be rolled back, but
     /// not paused.
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
-    /// The rollout may have made offers. It can be rolled back, but not cancelled.
+    /// The rollout may already have offered the version to agents. It can be rolled back, but not cancelled.
     RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
     /// The snapshot was not taken on this node, or has expired.
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
@@ -428,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_is_an_error_status_and_5xx_says_whether_to_retry() {
+    fn every_code_has_an_error_status_and_503_is_safe_to_retry() {
         for code in Code::ALL {
             assert!(code.status().is_client_error() || code.status().is_server_error());
             if code.status() == StatusCode::SERVICE_UNAVAILABLE {
@@ -439,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_has_every_field_of_the_contract() {
+    fn a_problem_has_every_documented_field() {
         let problem = Problem::at(Code::InvalidParameter, "/query/limit", "must be 1 to 1000");
         let body = json!(problem.body("r1"));
         assert_eq!(

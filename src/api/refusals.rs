@@ -22,7 +22,7 @@ pub(super) fn describe() {
     }
 }
 
-/// Counts and logs a response if it is a rejection.
+/// Counts and logs a response if it is a rejection. A 503 is never logged, and is counted only for paths under `/api/`.
 pub(super) fn record(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
     let reason = REASONS.iter().find(|(refused, _)| *refused == status);

@@ -1,4 +1,4 @@
-//! Converts rejections and backend errors to problems.
+//! Converts rejected proposals and backend errors to API errors ([`Problem`]).
 //!
 //! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
@@ -157,12 +157,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_follow_the_pattern_of_the_contract() {
-        for good in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
-            assert!(validate_name(good).is_ok(), "{good}");
+    fn names_must_match_the_documented_pattern() {
+        for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
+            assert!(validate_name(valid).is_ok(), "{valid}");
         }
-        for bad in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
-            assert!(validate_name(bad).is_err(), "{bad}");
+        for invalid in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
+            assert!(validate_name(invalid).is_err(), "{invalid}");
         }
     }
 

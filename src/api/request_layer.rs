@@ -27,13 +27,13 @@ pub(super) struct Authenticated;
 
 /// Runs a request, adds the common response headers, and logs the result.
 pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: Next) -> Response {
-    let began = api.backend.now();
+    let started = api.backend.now();
     let id = request_id(request.headers(), &api);
     request.extensions_mut().insert(RequestId(Arc::clone(&id)));
     let client = request.extensions().get::<ClientAddr>().copied();
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
-    let mut response = admit(&api, request, next).await;
+    let mut response = check_and_run(&api, request, next).await;
     let actor = response.extensions_mut().remove::<Caller>();
     let mut response = render_problem(response, &id);
     if actor.is_some() {
@@ -51,7 +51,7 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
         HeaderValue::from_static("nosniff"),
     );
     refusals::record(&api, response.status(), &path, client);
-    let duration_ms = api.backend.now().boot_ms.saturating_sub(began.boot_ms);
+    let duration_ms = api.backend.now().boot_ms.saturating_sub(started.boot_ms);
     let status = response.status();
     macro_rules! log_request {
         ($level:ident) => {
@@ -77,7 +77,7 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
 }
 
 /// Passes a request on if its host is allowed and its URI is within the length limit.
-async fn admit(api: &Api, request: Request, next: Next) -> Response {
+async fn check_and_run(api: &Api, request: Request, next: Next) -> Response {
     if !api.settings.hosts.allows(request.uri(), request.headers()) {
         return Problem::new(
             Code::HostNotAllowed,
@@ -102,7 +102,7 @@ async fn admit(api: &Api, request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// A slot in the limit on concurrent requests. Only authenticated callers hold one.
+/// One of the limited number of slots for concurrent requests. Only authenticated requests hold a slot.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestPermit(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
 
@@ -112,7 +112,7 @@ impl RequestPermit {
     /// # Errors
     ///
     /// Returns 503 if no slot is free.
-    pub(crate) fn take(api: &Api) -> Result<RequestPermit, Problem> {
+    pub(crate) fn try_new(api: &Api) -> Result<RequestPermit, Problem> {
         let permit = Self::acquire(api)?;
         Ok(RequestPermit(Arc::new(Mutex::new(Some(permit)))))
     }
@@ -126,7 +126,7 @@ impl RequestPermit {
         })
     }
 
-    /// Releases the slot while the request body is being received.
+    /// Releases the slot while the request waits, for example for its body or for another cluster.
     pub(crate) fn release(&self) {
         drop(self.0.lock().take());
     }
@@ -146,25 +146,25 @@ impl RequestPermit {
 /// Renders the problem that a handler returned, or creates one for an error status without a body.
 fn render_problem(mut response: Response, id: &str) -> Response {
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
-        return keep_allow(&response, problem.render(id));
+        return copy_allow_header(&response, problem.render(id));
     }
     let status = response.status();
     if status.is_client_error() || status.is_server_error() {
-        // Probes answer 503 with a body of their own.
+        // Health probes return 503 with their own JSON body, which must not be replaced.
         let has_body = response
             .headers()
             .get(header::CONTENT_TYPE)
             .is_some_and(|value| value == "application/json");
         if !has_body {
             let problem = Problem::new(code_of_status(status), status);
-            return keep_allow(&response, problem.render(id));
+            return copy_allow_header(&response, problem.render(id));
         }
     }
     response
 }
 
 /// Copies the `Allow` header that the router sets for an unsupported method.
-fn keep_allow(from: &Response, mut to: Response) -> Response {
+fn copy_allow_header(from: &Response, mut to: Response) -> Response {
     if let Some(allow) = from.headers().get(header::ALLOW) {
         to.headers_mut().insert(header::ALLOW, allow.clone());
     }
@@ -187,7 +187,7 @@ fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
 }
 
 /// Returns the path pattern of the route that matched a request, if any.
-pub(crate) fn matched(request: &Request) -> Option<&str> {
+pub(crate) fn matched_path(request: &Request) -> Option<&str> {
     request
         .extensions()
         .get::<MatchedPath>()

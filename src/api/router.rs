@@ -20,7 +20,7 @@ use super::{
 
 use Access::{Needs, Open};
 
-/// One method of one path.
+/// An HTTP method and path, with its handler and access rule.
 pub(crate) struct Route {
     /// The method, which must match that of the handler.
     pub(crate) method: Method,
@@ -264,7 +264,7 @@ fn cluster_routes() -> Vec<Route> {
         admin_route(
             Method::POST,
             "/api/v1/cluster/leader",
-            post(cluster::leader::lead),
+            post(cluster::leader::transfer),
         ),
         admin_route(
             Method::POST,
@@ -321,7 +321,7 @@ fn access_routes() -> Vec<Route> {
     ]
 }
 
-/// Returns the routes for probes and metrics, which `metrics.listen` serves separately.
+/// Returns the routes for probes and metrics, which can also be served on the separate address `metrics.listen`.
 fn probe_routes() -> Vec<Route> {
     let open = |path, handler| Route::new(Method::GET, path, Open, handler);
     vec![
@@ -357,12 +357,14 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
         }
     }
     let common = middleware::from_fn_with_state(api.clone(), request_layer::handle);
-    let metrics = guarded(&api, probes).layer(common).with_state(api.clone());
+    let metrics = guarded_router(&api, probes)
+        .layer(common)
+        .with_state(api.clone());
     (assemble(api, routes), metrics)
 }
 
-/// Returns a router in which each route checks its callers.
-pub(super) fn guarded(api: &Api, routes: Vec<Route>) -> Router<Api> {
+/// Returns a router in which each route authenticates and authorizes its caller.
+pub(super) fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
         let guard = middleware::from_fn_with_state((api.clone(), route.access), guard);
@@ -372,7 +374,7 @@ pub(super) fn guarded(api: &Api, routes: Vec<Route>) -> Router<Api> {
 }
 
 fn assemble(api: Api, routes: Vec<Route>) -> Router {
-    guarded(&api, routes)
+    guarded_router(&api, routes)
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn_with_state(
@@ -401,7 +403,7 @@ async fn guard(
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
-    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::take(&api));
+    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::try_new(&api));
     let mut response = match permit {
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
@@ -441,7 +443,7 @@ async fn not_found(State(api): State<Api>, request: Request) -> Response {
 }
 
 async fn wrong_method(State(api): State<Api>, request: Request) -> Problem {
-    let path = request_layer::matched(&request).unwrap_or_else(|| request.uri().path());
+    let path = request_layer::matched_path(&request).unwrap_or_else(|| request.uri().path());
     let mut open = probe_routes().into_iter().chain(docs_routes());
     if open.any(|route| route.path == path) {
         return not_allowed(&request);

@@ -24,7 +24,7 @@ async fn app() -> (TestApp, InstanceUid) {
     app.apply(Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     });
-    let leaky = format!("refused: password={SECRET}");
+    let error = format!("refused: password={SECRET}");
     let labels = [
         ("env", "prod"),
         ("db.password", SECRET),
@@ -38,7 +38,7 @@ async fn app() -> (TestApp, InstanceUid) {
     let document = format!("a: 1\napi: {{key: {SECRET}}}\n# password: {SECRET}\n");
     for text in [document.clone(), format!("{document}b: 2\n")] {
         let post = app.write(Method::POST, "/configurations/edge/versions");
-        let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": text}], "comment": leaky});
+        let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": text}], "comment": error});
         post.json(&form).send().await.ok(201);
     }
     let version = app.get("/configurations/edge/versions/2").await.ok(200);
@@ -52,8 +52,8 @@ async fn app() -> (TestApp, InstanceUid) {
     let put = app.write(Method::PUT, "/groups/edge");
     assert!(put.json(&group).send().await.status.is_success());
     let hash = version["hash"].as_str().unwrap();
-    app.report_config(uid, hash, ConfigStatus::Failed, &leaky);
-    report(&app, uid, &leaky, &document);
+    app.report_config(uid, hash, ConfigStatus::Failed, &error);
+    report(&app, uid, &error, &document);
     let kinds = [
         EventKind::Description,
         EventKind::Health,
@@ -68,11 +68,11 @@ async fn app() -> (TestApp, InstanceUid) {
         node: NodeId(1),
         fence: Fence(1),
         kind,
-        body: json!({"name": leaky, "labels": {"api_key": SECRET}, "error": leaky}).to_string(),
+        body: json!({"name": error, "labels": {"api_key": SECRET}, "error": error}).to_string(),
     });
     app.set_history(uid, items.collect());
     let target = json!({"selector": format!("db.password={SECRET}")});
-    let message = json!({"capability": leaky, "type": leaky, "data_base64": ""});
+    let message = json!({"capability": error, "type": error, "data_base64": ""});
     let form = json!({"action": {"custom_message": message}, "target": target});
     let post = app.write(Method::POST, "/dispatches");
     post.json(&form).send().await.ok(202);
@@ -80,9 +80,9 @@ async fn app() -> (TestApp, InstanceUid) {
 }
 
 /// Reports the secret in the agent's health, configuration and components.
-fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
+fn report(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
     let tree = json!({
-        "healthy": false, "status": leaky, "last_error": leaky, "start_time": null, "status_time": null,
+        "healthy": false, "status": error, "last_error": error, "start_time": null, "status_time": null,
         "components": {}, "attributes": {"api_key": SECRET},
     });
     app.report(
@@ -91,15 +91,15 @@ fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
             health: Some(Health {
                 healthy: false,
                 precedes_offer: false,
-                status: Arc::from(leaky),
-                last_error: Arc::from(leaky),
+                status: Arc::from(error),
+                last_error: Arc::from(error),
                 since_ms: 0,
                 body: Some(app.store_json(tree)),
             }),
             effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),
             components_hash: Some(vec![1]),
-            components: Some(app.store_json(json!({"receivers": {"note": leaky}}))),
-            custom_capabilities: Some(vec![Arc::from(leaky)]),
+            components: Some(app.store_json(json!({"receivers": {"note": error}}))),
+            custom_capabilities: Some(vec![Arc::from(error)]),
             ..AgentUpdate::default()
         },
     );
@@ -109,7 +109,10 @@ fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
 fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
-    let rollout = rollout.expect("the group has a rollout").id.to_string();
+    let rollout = rollout
+        .expect("the group should have a rollout")
+        .id
+        .to_string();
     let id = if path.contains("dispatches") {
         "1"
     } else if path.contains("rollouts") {
@@ -131,7 +134,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
 }
 
 #[tokio::test]
-async fn no_viewer_reads_a_secret_anywhere() {
+async fn no_endpoint_returns_a_secret_to_a_viewer() {
     let (app, uid) = app().await;
     let document = openapi::document();
     let mut checked = 0;

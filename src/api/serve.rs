@@ -24,7 +24,7 @@ use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
 use crate::net::{self, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
 
-/// Maximum number of connections: 1000 event streams, and as many for operators, scripts and Prometheus. Above it, the
+/// Maximum number of connections: enough for 1000 event streams and as many other clients. Above this limit, the
 /// connection that has been idle longest is closed.
 const CONNECTIONS_MAX: usize = 2048;
 
@@ -42,17 +42,17 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of consecutive unauthenticated requests after which a connection is closed. This is
 /// enough for a dashboard page with its assets, or for some minutes of probes.
-const ANONYMOUS_MAX: u32 = 64;
+const ANONYMOUS_REQUESTS_MAX: u32 = 64;
 
 /// Serves `router` on `listener` until `tasks` is stopped.
 pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router, tasks: &Tasks) {
     refusals::describe();
     let slots = ConnectionSlots::new(acceptor.listener(), CONNECTIONS_MAX);
-    let failed = |error: &std::io::Error| {
+    let log_accept_error = |error: &std::io::Error| {
         tracing::warn!(%error, "failed to accept an admin connection");
     };
     let connections = tasks.clone();
-    net::accept(listener, tasks, failed, move |stream, peer| {
+    net::accept(listener, tasks, log_accept_error, move |stream, peer| {
         let Some(slot) = slots.take() else {
             return;
         };
@@ -61,14 +61,14 @@ pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router
         connections.spawn(async move {
             let evicted = slot.evicted();
             tokio::select! {
-                () = connection(stream, peer, slot, acceptor, router, &tasks) => {}
+                () = serve_connection(stream, peer, slot, acceptor, router, &tasks) => {}
                 () = evicted.cancelled() => {}
             }
         });
     });
 }
 
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     peer: SocketAddr,
     slot: ConnectionSlot,
@@ -97,18 +97,18 @@ async fn connection(
         is_tls: !acceptor.is_plain(),
         is_trusted_proxy: acceptor.is_trusted(direct_client),
     };
-    let anonymous = Arc::new(AtomicU32::new(0));
+    let anonymous_count = Arc::new(AtomicU32::new(0));
     let handler = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         let client = ClientAddr(acceptor.client(direct_client, request.headers()));
         request.extensions_mut().insert(client);
         request.extensions_mut().insert(ingress);
         let response_future = router.clone().oneshot(request);
-        let (slot, anonymous) = (slot.clone(), anonymous.clone());
+        let (slot, anonymous_count) = (slot.clone(), anonymous_count.clone());
         async move {
             let busy = BusyGuard::new(slot);
             match response_future.await {
-                Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous)),
+                Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous_count)),
                 Err(never) => match never {},
             }
         }
@@ -137,10 +137,10 @@ async fn connection(
 }
 
 /// Adds `Connection: close` after too many consecutive unauthenticated requests.
-fn limit_anonymous(mut response: Response, anonymous: &AtomicU32) -> Response {
+fn limit_anonymous(mut response: Response, anonymous_count: &AtomicU32) -> Response {
     if response.extensions().get::<Authenticated>().is_some() {
-        anonymous.store(0, Ordering::Relaxed);
-    } else if anonymous.fetch_add(1, Ordering::Relaxed) + 1 >= ANONYMOUS_MAX {
+        anonymous_count.store(0, Ordering::Relaxed);
+    } else if anonymous_count.fetch_add(1, Ordering::Relaxed) + 1 >= ANONYMOUS_REQUESTS_MAX {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
     }
@@ -165,11 +165,11 @@ impl BusyGuard {
         {
             return response;
         }
-        let hold = move |frame| {
+        let keep_guard_alive = move |frame| {
             let _busy = &self;
             frame
         };
-        response.map(|body| Body::new(body.map_frame(hold)))
+        response.map(|body| Body::new(body.map_frame(keep_guard_alive)))
     }
 }
 
@@ -185,21 +185,21 @@ mod tests {
 
     #[test]
     fn repeated_unauthenticated_requests_close_the_connection() {
-        let anonymous = AtomicU32::new(0);
+        let anonymous_count = AtomicU32::new(0);
         let closes = |is_authenticated: bool| {
             let mut response = Response::new(Body::empty());
             if is_authenticated {
                 response.extensions_mut().insert(Authenticated);
             }
-            limit_anonymous(response, &anonymous)
+            limit_anonymous(response, &anonymous_count)
                 .headers()
                 .contains_key(CONNECTION)
         };
         for _ in 0..3 {
-            assert!((1..ANONYMOUS_MAX).all(|_| !closes(false)));
+            assert!((1..ANONYMOUS_REQUESTS_MAX).all(|_| !closes(false)));
             assert!(!closes(true), "a valid token resets the count");
         }
-        assert!((1..ANONYMOUS_MAX).all(|_| !closes(false)));
+        assert!((1..ANONYMOUS_REQUESTS_MAX).all(|_| !closes(false)));
         assert!(closes(false));
     }
 }

@@ -13,7 +13,7 @@ pub struct Settings {
     pub cluster_name: Option<Arc<str>>,
     /// `live.coalesce_ms`: the time between two batches of events.
     pub coalesce: Duration,
-    /// `opamp.auth: token`: agents enroll, and their tokens give them labels.
+    /// Whether `opamp.auth` is `token`, in which case agents enroll and get labels from their tokens.
     pub agents_enroll: bool,
     /// `dispatch.ownership_ttl_seconds`.
     pub ownership_ttl_ms: u64,
@@ -23,7 +23,7 @@ pub struct Settings {
     pub voters_max: u32,
     /// `opamp.max_connections`.
     pub max_connections: u32,
-    /// `metrics.auth` is `token`.
+    /// Whether `metrics.auth` is `token`.
     pub metrics_need_token: bool,
     /// `admin.hosts` and the node's other host names.
     pub hosts: Hosts,
@@ -66,7 +66,7 @@ impl Default for Settings {
 /// Limits of one admin listener.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Maximum request body size. It fits the largest configuration (1 MiB) as base64 in JSON.
+    /// Maximum request body size. It is enough for the largest configuration (1 MiB) as base64 in JSON.
     pub body_bytes: usize,
     /// Maximum size of path and query. A 4 KiB selector can triple when it is percent-encoded, but
     /// proxies rarely accept more than 8 KiB.
@@ -84,11 +84,11 @@ pub struct Limits {
     /// of changed records in memory.
     pub snapshots: usize,
     /// The time for which a snapshot is retained.
-    pub snapshot_kept: Duration,
+    pub snapshot_lifetime: Duration,
     /// Maximum number of concurrent snapshot downloads. Each uses a thread.
     pub snapshot_readers: usize,
     /// A snapshot download is aborted if the client reads nothing for this long.
-    pub snapshot_stall: Duration,
+    pub snapshot_stall_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -101,9 +101,9 @@ impl Default for Limits {
             event_bytes: 48 * 1024 * 1024,
             body_timeout: Duration::from_secs(30),
             snapshots: 2,
-            snapshot_kept: Duration::from_secs(600),
+            snapshot_lifetime: Duration::from_secs(600),
             snapshot_readers: 2,
-            snapshot_stall: Duration::from_secs(60),
+            snapshot_stall_timeout: Duration::from_secs(60),
         }
     }
 }

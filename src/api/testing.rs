@@ -2,8 +2,8 @@
 
 mod cluster;
 mod enroll;
+mod history;
 pub(crate) mod live;
-mod past;
 mod request;
 mod rows;
 mod time;
@@ -38,7 +38,7 @@ pub(crate) use request::{TestRequest, TestResponse};
 use super::Api;
 use super::backend::{
     Backend, ClusterError, Committed, MemberStep, NodeHealth, Now, Presence, Progress,
-    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, SubsystemHealth, View,
+    ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
 use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
@@ -46,7 +46,7 @@ use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
 /// The capabilities of test agents: remote configuration, restart, health and status reports.
-pub(crate) const CAPABLE: u64 = 0x1 | 0x2 | 0x4 | 0x400 | 0x800 | 0x1000;
+pub(crate) const CAPABILITIES: u64 = 0x1 | 0x2 | 0x4 | 0x400 | 0x800 | 0x1000;
 
 #[derive(Default)]
 struct MemoryState {
@@ -57,13 +57,13 @@ struct MemoryState {
     files: BTreeMap<BodyHash, Vec<ReportedFile>>,
     json: BTreeMap<BodyHash, Value>,
     presence: BTreeMap<InstanceUid, Presence>,
-    batch: u64,
+    last_batch: u64,
     random_calls: u8,
     journals: Vec<Arc<crate::live::Journal>>,
-    fails: Option<ProposeError>,
+    injected_error: Option<ProposeError>,
     health: Option<NodeHealth>,
     cluster: cluster::FakeCluster,
-    past: past::FakeHistory,
+    history: history::FakeHistory,
 }
 
 /// An in-memory backend.
@@ -120,7 +120,7 @@ impl Backend for MemoryBackend {
             "operator proposal without an audit record: {proposal:?}"
         );
         let mut state = self.state.lock();
-        let result = match state.fails.clone() {
+        let result = match state.injected_error.clone() {
             Some(error) => Err(error),
             None => Ok(state.apply(origin, proposal)),
         };
@@ -130,12 +130,12 @@ impl Backend for MemoryBackend {
     fn status(&self) -> RaftStatus {
         let state = self.state.lock();
         let index = state.index;
-        let alone = || (vec![NodeId(1)], Vec::new());
-        let (voters, learners) = state.cluster.members.clone().unwrap_or_else(alone);
+        let single_node = || (vec![NodeId(1)], Vec::new());
+        let (voters, learners) = state.cluster.members.clone().unwrap_or_else(single_node);
         RaftStatus {
             node: NodeId(1),
             leader: Some(state.cluster.leader.unwrap_or(NodeId(1))),
-            term: 3 + state.cluster.terms,
+            term: 3 + state.cluster.leader_transfers,
             last_log_index: index,
             committed_index: index,
             applied_index: index,
@@ -148,7 +148,7 @@ impl Backend for MemoryBackend {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        let failed = self.state.lock().fails.clone();
+        let failed = self.state.lock().injected_error.clone();
         Box::pin(std::future::ready(failed.map_or(Ok(()), Err)))
     }
 
@@ -187,7 +187,7 @@ impl Backend for MemoryBackend {
 
     fn reported_files(
         &self,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
         let found = self.state.lock().files.get(&body.hash).cloned();
         Box::pin(std::future::ready(Ok(found)))
@@ -196,14 +196,14 @@ impl Backend for MemoryBackend {
     fn reported_json(
         &self,
         _: ReportedKind,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Value>>> {
         let found = self.state.lock().json.get(&body.hash).cloned();
         Box::pin(std::future::ready(Ok(found)))
     }
 
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
-        let result = self.state.lock().past.query(&query);
+        let result = self.state.lock().history.query(&query);
         Box::pin(std::future::ready(result))
     }
 
@@ -213,7 +213,7 @@ impl Backend for MemoryBackend {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
-        let result = self.state.lock().past.fleet_at(at_ms, after, limit);
+        let result = self.state.lock().history.fleet_at(at_ms, after, limit);
         Box::pin(std::future::ready(result))
     }
 
@@ -291,7 +291,7 @@ impl TestApp {
             wall_ms: WALL_MS,
             fleet_ms: 5_000,
         };
-        let app = TestApp::over(&memory, settings);
+        let app = TestApp::with_backend(&memory, settings);
         app.apply(Proposal::Initialize { lineage: 0xa1 });
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
@@ -339,8 +339,8 @@ impl TestApp {
     pub(crate) fn batch(&self, op: SessionOp) -> OpOutcome {
         let number = {
             let mut state = self.memory.state.lock();
-            state.batch += 1;
-            state.batch
+            state.last_batch += 1;
+            state.last_batch
         };
         let outcome = self.apply(Proposal::NodeBatch(NodeBatch {
             node: NodeId(1),
@@ -381,7 +381,7 @@ impl TestApp {
                         .collect(),
                     truncated: false,
                 })),
-                capabilities: Some(CAPABLE),
+                capabilities: Some(CAPABILITIES),
                 ..AgentUpdate::default()
             },
         );
@@ -462,12 +462,12 @@ impl TestApp {
         hash
     }
 
-    /// Makes all subsequent proposals fail with `error`.
-    pub(crate) fn fail(&self, error: Option<ProposeError>) {
-        self.memory.state.lock().fails = error;
+    /// Makes subsequent proposals and consistent reads fail with `error`, or succeed again if it is `None`.
+    pub(crate) fn set_error(&self, error: Option<ProposeError>) {
+        self.memory.state.lock().injected_error = error;
     }
 
-    pub(crate) fn health(&self, health: NodeHealth) {
+    pub(crate) fn set_health(&self, health: NodeHealth) {
         self.memory.state.lock().health = Some(health);
     }
 

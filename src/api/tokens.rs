@@ -151,7 +151,7 @@ pub(crate) async fn create(
     let token = Token {
         id: id.clone(),
         name: validate_token_name(&form.name)?,
-        role: role(&form.role)?,
+        role: parse_role(&form.role)?,
         hash: secrets::hash(&text),
         created_ms: now.wall_ms,
         expires_at_ms: expiry.at_ms,
@@ -195,7 +195,7 @@ pub(super) fn generate_secret(api: &Api) -> (String, Arc<str>) {
     (secrets::text(random), id[..16].into())
 }
 
-/// The expiry of a token, in deadline time for enforcement and in wall time for display.
+/// The expiry of a token, on the cluster's replicated clock (`at_ms`) for enforcement, and in wall time for display.
 pub(super) struct TokenExpiry {
     pub(super) at_ms: Option<u64>,
     pub(super) wall_ms: Option<u64>,
@@ -253,7 +253,7 @@ pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     ))
 }
 
-pub(super) fn role(text: &str) -> Result<Role, Problem> {
+pub(super) fn parse_role(text: &str) -> Result<Role, Problem> {
     [Role::Viewer, Role::Operator, Role::Admin]
         .into_iter()
         .find(|role| role_name(*role) == text)

@@ -28,7 +28,7 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// Replaces the connection options in the help of each client command.
+/// The text that replaces the connection options in the help of each client command.
 const CONNECTION_HELP: &str =
     "See `ampora --help` for connection options such as --url, --token and --data-dir.";
 

@@ -13,19 +13,19 @@ pub(super) fn restrict_umask() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// Raises the open-file limit to fit `connections`. If that is not possible, returns the number of
-/// connections that do fit.
+/// Raises the open-file limit to fit `connections`. Returns `None` on success, and otherwise the number of connections
+/// that do fit.
 pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
-    let wanted = u64::from(connections) + RESERVED_FILES;
+    let required = u64::from(connections) + RESERVED_FILES;
     let limit = getrlimit(Resource::Nofile);
     let (current, hard_limit) = (
         limit.current.unwrap_or(u64::MAX),
         limit.maximum.unwrap_or(u64::MAX),
     );
-    let raised = if current >= wanted {
+    let raised = if current >= required {
         current
     } else {
-        let target = wanted.min(hard_limit);
+        let target = required.min(hard_limit);
         let requested = Rlimit {
             current: Some(target),
             maximum: limit.maximum,
@@ -36,5 +36,5 @@ pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
             current
         }
     };
-    (raised < wanted).then(|| raised.saturating_sub(RESERVED_FILES).max(raised / 2))
+    (raised < required).then(|| raised.saturating_sub(RESERVED_FILES).max(raised / 2))
 }

@@ -1,5 +1,7 @@
-//! `ampora migrate`: upgrades the Postgres schema when nodes cannot, because the migration needs another
-//! database user or a connection that bypasses a pooler.
+//! `ampora migrate`: upgrades the Postgres schema.
+//!
+//! Nodes normally do this themselves. The command is for setups in which the migration needs another database user, or
+//! a connection that bypasses a connection pooler.
 
 use ampora_storage::postgres::Postgres;
 

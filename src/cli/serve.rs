@@ -37,7 +37,7 @@ pub(super) fn serve(
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = node::run(loaded.config, dashboard, node::banner::print) => outcome,
-            never = reload(&sources, &startup_config, &logs) => match never {},
+            never = reload_on_sighup(&sources, &startup_config, &logs) => match never {},
         }
     });
     logs.flush(LOG_FLUSH_TIMEOUT);
@@ -57,7 +57,7 @@ fn limit_connections(connections: &mut u32) {
     *connections = u32::try_from(possible).unwrap_or(configured).max(1);
     let text = "the system allows this process fewer open files than `opamp.max_connections` needs; raise the limit \
                 with `ulimit -n`, or LimitNOFILE in a systemd unit";
-    if configured == Config::default().opamp.max_connections && possible >= FEW_CONNECTIONS {
+    if configured == Config::default().opamp.max_connections && possible >= LOW_CONNECTION_LIMIT {
         tracing::debug!(configured, possible, "{text}");
     } else {
         tracing::warn!(configured, possible, "{text}");
@@ -65,7 +65,7 @@ fn limit_connections(connections: &mut u32) {
 }
 
 /// A connection limit below this causes a warning even with the default configuration.
-const FEW_CONNECTIONS: u64 = 10_000;
+const LOW_CONNECTION_LIMIT: u64 = 10_000;
 
 /// Re-executes the program with the same arguments and process ID, so that a service manager sees
 /// no exit. Returns only on failure.
@@ -85,7 +85,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reloads the configuration on each SIGHUP. Applies the log level and warns about changes that
 /// need a restart. An invalid configuration changes nothing.
-async fn reload(
+async fn reload_on_sighup(
     sources: &Sources,
     startup_config: &Config,
     logs: &Logs,
@@ -110,7 +110,7 @@ async fn reload(
             continue;
         }
         tracing::info!(log.level = config.log.level, "configuration reloaded");
-        for key in restart_keys(startup_config, &config) {
+        for key in keys_needing_restart(startup_config, &config) {
             tracing::warn!("`{key}` was changed and takes effect with a restart");
         }
     }
@@ -118,7 +118,7 @@ async fn reload(
 }
 
 /// Returns the keys that differ and cannot be changed while the node runs.
-fn restart_keys(before: &Config, after: &Config) -> Vec<&'static str> {
+fn keys_needing_restart(before: &Config, after: &Config) -> Vec<&'static str> {
     config::keys()
         .filter(|key| key.name != "log.level" && key.display(before) != key.display(after))
         .map(|key| key.name)
@@ -134,11 +134,11 @@ mod tests {
         let before = Config::default();
         let mut after = before.clone();
         after.log.level = "debug".to_owned();
-        assert!(restart_keys(&before, &after).is_empty());
+        assert!(keys_needing_restart(&before, &after).is_empty());
         after.opamp.max_connections = 1;
         after.node.drain = Duration::ZERO;
         assert_eq!(
-            restart_keys(&before, &after),
+            keys_needing_restart(&before, &after),
             ["node.drain_seconds", "opamp.max_connections"]
         );
     }

@@ -79,14 +79,14 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let duration = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
     let trust = ca_file.map_or(ServerTrust::System, ServerTrust::Authorities);
-    let plan = plan(args);
+    let plan = build_plan(args);
     plan.check().map_err(CliError::Plan)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(CliError::Runtime)?;
     let summary = runtime.block_on(async {
-        let progress = progress(&plan);
+        let progress = progress_callback(&plan);
         let mut fleet = SimulatedFleet::start_with_trust(plan, &trust)
             .await
             .map_err(CliError::Simulate)?;
@@ -102,7 +102,7 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     print(&format!("{text}\n"))
 }
 
-fn plan(args: SimulateAgents) -> SimulationPlan {
+fn build_plan(args: SimulateAgents) -> SimulationPlan {
     SimulationPlan {
         urls: args.urls,
         agents: args.count,
@@ -119,7 +119,7 @@ fn plan(args: SimulateAgents) -> SimulationPlan {
 }
 
 /// Shows a progress bar if standard error is a terminal.
-fn progress(plan: &SimulationPlan) -> ProgressCallback {
+fn progress_callback(plan: &SimulationPlan) -> ProgressCallback {
     if !std::io::stderr().is_terminal() {
         return Box::new(|_| {});
     }

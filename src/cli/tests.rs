@@ -18,7 +18,7 @@ fn connection_options_are_hidden_in_the_help_of_client_commands() {
         for word in words {
             current = current
                 .find_subcommand_mut(word)
-                .expect("the subcommand exists");
+                .expect("the subcommand should exist");
         }
         current.render_long_help().to_string()
     };
@@ -54,7 +54,7 @@ fn serve_takes_its_sources_from_flags() {
         "a=b",
     ];
     let Ok(Cli {
-        command: Command::Serve(from),
+        command: Command::Serve(source_args),
         ..
     }) = Cli::try_parse_from(argv)
     else {
@@ -71,7 +71,7 @@ fn serve_takes_its_sources_from_flags() {
         is_output_terminal: false,
         dashboard: Default::default(),
     };
-    let sources = sources(from, &process);
+    let sources = sources(source_args, &process);
     assert_eq!(sources.file.as_deref(), Some("a.yaml".as_ref()));
     assert_eq!(sources.data_dir.as_deref(), Some("d".as_ref()));
     assert_eq!(sources.set, ["node.id=1", "a=b"]);
@@ -85,13 +85,13 @@ fn usage_errors_exit_with_code_two() {
         &["ampora", "nonsense"],
         &["ampora", "serve", "--nonsense"],
     ] {
-        let error = Cli::try_parse_from(argv).expect_err("wrong usage");
+        let error = Cli::try_parse_from(argv).expect_err("the arguments should be rejected");
         assert_eq!(error.exit_code(), 2, "{argv:?}");
     }
 }
 
 #[test]
-fn checked_configuration_carries_its_notes_and_reads_back() {
+fn check_config_output_includes_notes_and_can_be_loaded() {
     let set = vec![
         "opamp.heartbeat_interval_seconds=9".to_owned(),
         "node.data_dir=/d".to_owned(),
@@ -100,7 +100,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
         set,
         ..Sources::default()
     })
-    .expect("the settings are valid");
+    .expect("the settings should be valid");
     let text = format_loaded(&loaded);
     assert!(
         text.contains(
@@ -108,19 +108,23 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
         ),
         "{text}"
     );
-    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory should be created");
     let path = dir.path().join("a.yaml");
-    std::fs::write(&path, &text).expect("cannot write the file");
+    std::fs::write(&path, &text).expect("the file should be written");
     let reloaded = config::load(&Sources {
         file: Some(path),
         ..Sources::default()
     });
-    assert_eq!(reloaded.expect("the output loads").config, loaded.config);
+    assert_eq!(
+        reloaded.expect("the output should load").config,
+        loaded.config
+    );
 }
 
+/// Runs a command that must fail, and returns its exit code followed by its error message.
 fn exit_code_and_error(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
-    let cli = Cli::try_parse_from(words).expect("the arguments are valid");
+    let cli = Cli::try_parse_from(words).expect("the arguments should be valid");
     let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,
@@ -171,12 +175,17 @@ fn offline_commands_reject_connection_options() {
         &["ampora", "check", "config", "--url", "x"][..],
         &["ampora", "serve", "-o", "json"],
     ] {
-        assert_eq!(Cli::try_parse_from(argv).expect_err("usage").exit_code(), 2);
+        assert_eq!(
+            Cli::try_parse_from(argv)
+                .expect_err("the option should be rejected")
+                .exit_code(),
+            2
+        );
     }
 }
 
 #[test]
-fn config_is_a_file_except_after_groups_put() {
+fn config_option_names_a_file_except_in_groups_put() {
     let missing = "/nowhere/ampora.yaml";
     for argv in [
         &["agents", "list", "--config", missing][..],

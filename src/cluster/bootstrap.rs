@@ -10,7 +10,7 @@ use std::time::Duration;
 use ampora_raft::consensus::BootstrapMode;
 use ampora_raft::ids::NodeId;
 
-use super::join::{FILE_BYTES_MAX, JoinError, JoiningNode, request_join};
+use super::join::{JoinError, JoiningNode, TOKEN_FILE_BYTES_MAX, request_join};
 use super::peering::{Peering, PeeringError};
 use super::token::DecodedJoinToken;
 use super::{rebuild, seeds};
@@ -36,7 +36,7 @@ pub enum BootstrapError {
     Join(#[from] JoinError),
 }
 
-/// The identity of a starting node and the way in which its log begins.
+/// The identity of a starting node, and how it initializes an empty Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
     /// The node's identity.
@@ -46,7 +46,7 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    fn of(identity: NodeIdentity, config: &Config) -> Self {
+    fn new(identity: NodeIdentity, config: &Config) -> Self {
         let begin = match identity.cluster {
             Some(_) if rebuild::is_unfinished(&config.node.data_dir) => BootstrapMode::Rebuild,
             Some(_) => BootstrapMode::Join,
@@ -76,20 +76,20 @@ pub async fn resolve_identity(
                 .open(Some(identity.node), peer_address, peer_service)
                 .await?;
         }
-        return Ok(Bootstrap::of(identity, config));
+        return Ok(Bootstrap::new(identity, config));
     }
-    let Some((joined, newcomer)) = join_cluster(config, peering, peer_service).await? else {
+    let Some((joined, joining_node)) = join_cluster(config, peering, peer_service).await? else {
         let identity = NodeIdentity::founder(config.node.id);
         identity.write(&config.node.data_dir)?;
-        return Ok(Bootstrap::of(identity, config));
+        return Ok(Bootstrap::new(identity, config));
     };
-    let identity = store_membership(&joined, &newcomer, peering)?;
+    let identity = store_membership(&joined, &joining_node, peering)?;
     tracing::info!(
         node = identity.node.0,
         cluster = %format_args!("{:032x}", joined.cluster_id),
         "joined the cluster"
     );
-    Ok(Bootstrap::of(identity, config))
+    Ok(Bootstrap::new(identity, config))
 }
 
 /// Joins the configured cluster. Returns `None` if this node must found one.
@@ -98,11 +98,11 @@ async fn join_cluster(
     peering: &Peering,
     peer_service: &Arc<impl PeerHandler>,
 ) -> Result<Option<(JoinAccepted, JoiningNode)>, BootstrapError> {
-    if let Some(shared) = peering.shared_key() {
+    if let Some(shared_key) = peering.shared_key() {
         let address = peering.open(None, None, peer_service).await?;
-        let newcomer = newcomer(config, peering, address);
-        let joined = seeds::find_cluster(&config.cluster.seeds, shared, &newcomer).await?;
-        return Ok(joined.map(|joined| (joined, newcomer)));
+        let joining_node = describe_joining_node(config, peering, address);
+        let joined = seeds::find_cluster(&config.cluster.seeds, shared_key, &joining_node).await?;
+        return Ok(joined.map(|joined| (joined, joining_node)));
     }
     let Some(join_by) = &config.cluster.join else {
         return Ok(None);
@@ -110,13 +110,13 @@ async fn join_cluster(
     let (token, first_address) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
     let peer_address = first_address.or_else(|| token.addresses.first().map(|address| &**address));
     let address = peering.open(None, peer_address, peer_service).await?;
-    let newcomer = newcomer(config, peering, address);
-    let joined = request_join(&token, first_address, &newcomer, JOIN_TIMEOUT).await?;
-    Ok(Some((joined, newcomer)))
+    let joining_node = describe_joining_node(config, peering, address);
+    let joined = request_join(&token, first_address, &joining_node, JOIN_TIMEOUT).await?;
+    Ok(Some((joined, joining_node)))
 }
 
 /// Describes this node for a join request.
-fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> JoiningNode {
+fn describe_joining_node(config: &Config, peering: &Peering, address: Arc<str>) -> JoiningNode {
     JoiningNode {
         key: peering.key.clone(),
         address,
@@ -125,14 +125,14 @@ fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> JoiningNod
     }
 }
 
-/// Stores the result of a join. The peers are stored first, because the identity is useless without
-/// them.
+/// Stores the result of a join. The peers are stored before the identity, because a node with an identity but no peer
+/// addresses could not reach its cluster.
 fn store_membership(
     joined: &JoinAccepted,
-    newcomer: &JoiningNode,
+    joining_node: &JoiningNode,
     peering: &Peering,
 ) -> Result<NodeIdentity, IdentityError> {
-    peering.set_peers(endpoints(joined, newcomer));
+    peering.set_peers(endpoints(joined, joining_node));
     let identity = NodeIdentity {
         node: joined.node,
         cluster: Some(joined.cluster_id),
@@ -144,7 +144,7 @@ fn store_membership(
 /// Returns the address book entries of all members, including the new node.
 pub(super) fn endpoints(
     joined: &JoinAccepted,
-    newcomer: &JoiningNode,
+    joining_node: &JoiningNode,
 ) -> BTreeMap<NodeId, PeerEndpoint> {
     let others = joined.members.iter().map(|member| {
         let endpoint = PeerEndpoint {
@@ -154,18 +154,18 @@ pub(super) fn endpoints(
         (member.node, endpoint)
     });
     let own = PeerEndpoint {
-        address: newcomer.address.clone(),
-        key: newcomer.key.key_hash(),
+        address: joining_node.address.clone(),
+        key: joining_node.key.key_hash(),
     };
     others.chain([(joined.node, own)]).collect()
 }
 
 /// Returns the join token and the address to try first.
 fn read_token<'a>(
-    by: &'a JoinBy,
+    join_by: &'a JoinBy,
     file: Option<&Path>,
 ) -> Result<(DecodedJoinToken, Option<&'a str>), JoinError> {
-    match by {
+    match join_by {
         JoinBy::Token(text) => Ok((DecodedJoinToken::decode(text.expose())?, None)),
         JoinBy::Address(address) => {
             let path = file.ok_or(JoinError::NoToken)?;
@@ -181,7 +181,7 @@ fn read_token<'a>(
 fn read_token_file(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     let file = std::fs::File::open(path)?;
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
+    file.take(TOKEN_FILE_BYTES_MAX).read_to_string(&mut text)?;
     Ok(text)
 }
 

@@ -1,5 +1,5 @@
-//! The files that identify a node outside the log: its ID and cluster, and its addresses while it
-//! runs.
+//! Reads and writes the files that identify a node. `identity.json` stores its ID and cluster, and `node.json` stores
+//! its addresses while it runs. Neither is part of the Raft log.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use ampora_raft::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Stores the node's permanent ID. An ID is never reused with an empty disk.
+/// The file with the node's permanent ID. A node that starts with an empty disk never reuses an ID.
 const IDENTITY_FILE: &str = "identity.json";
 
 /// The default ID of the first node.
-pub const FOUNDER: u64 = 1;
+pub const FOUNDER_ID: u64 = 1;
 
-/// Holds the process id and the bound addresses while the node serves.
+/// The file with the process ID and the bound addresses. It exists while the node is running.
 const RUNNING_FILE: &str = "node.json";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ struct StoredIdentity {
 pub struct NodeIdentity {
     /// The node ID.
     pub node: NodeId,
-    /// The lineage of its cluster, once it is known.
+    /// The ID (lineage) of the node's cluster, once it is known.
     pub cluster: Option<u128>,
 }
 
@@ -67,10 +67,10 @@ pub enum IdentityError {
     Damaged(#[source] serde_json::Error),
     /// The cluster ID in the file is invalid.
     #[error("{IDENTITY_FILE} is damaged: `{0}` is not a cluster ID")]
-    NoCluster(String),
-    /// The configuration names another node.
+    InvalidClusterId(String),
+    /// The configured node ID differs from the stored one.
     #[error("node.id is {configured}, but this data directory belongs to node {stored}")]
-    OtherNode {
+    NodeIdMismatch {
         /// The configured node ID.
         configured: u64,
         /// The stored node ID.
@@ -93,7 +93,7 @@ impl NodeIdentity {
             serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
         let id = stored.node_id;
         if let Some(configured) = configured.filter(|configured| *configured != id) {
-            return Err(IdentityError::OtherNode {
+            return Err(IdentityError::NodeIdMismatch {
                 configured,
                 stored: id,
             });
@@ -104,7 +104,7 @@ impl NodeIdentity {
             number
                 .ok()
                 .filter(|number| is_hex && *number != 0)
-                .ok_or(IdentityError::NoCluster(text))
+                .ok_or(IdentityError::InvalidClusterId(text))
         });
         Ok(Some(Self {
             node: NodeId(id),
@@ -129,7 +129,7 @@ impl NodeIdentity {
     #[must_use]
     pub fn founder(configured: Option<u64>) -> Self {
         Self {
-            node: NodeId(configured.unwrap_or(FOUNDER)),
+            node: NodeId(configured.unwrap_or(FOUNDER_ID)),
             cluster: None,
         }
     }
@@ -175,38 +175,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn id_is_chosen_once_and_kept() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn stored_id_is_kept_and_must_match_the_configured_id() {
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         assert_eq!(
-            NodeIdentity::read(dir.path(), Some(4)).expect("a new directory is valid"),
+            NodeIdentity::read(dir.path(), Some(4)).expect("an empty directory should be valid"),
             None
         );
-        let four = NodeIdentity::founder(Some(4));
-        four.write(dir.path()).expect("the identity is stored");
+        let founder = NodeIdentity::founder(Some(4));
+        founder
+            .write(dir.path())
+            .expect("the identity should be stored");
         assert_eq!(
-            NodeIdentity::read(dir.path(), None).expect("readable"),
-            Some(four)
+            NodeIdentity::read(dir.path(), None).expect("the identity should be readable"),
+            Some(founder)
         );
-        let refused = NodeIdentity::read(dir.path(), Some(5)).expect_err("another node");
-        assert!(
-            refused.to_string().contains("belongs to node 4"),
-            "{refused}"
-        );
+        let error =
+            NodeIdentity::read(dir.path(), Some(5)).expect_err("a different ID should be rejected");
+        assert!(error.to_string().contains("belongs to node 4"), "{error}");
     }
 
     #[test]
-    fn cluster_is_kept_and_files_without_one_are_read() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn cluster_id_is_optional_and_validated() {
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let file = dir.path().join(IDENTITY_FILE);
-        std::fs::write(&file, br#"{"node_id":7}"#).expect("written");
-        let old = NodeIdentity::read(dir.path(), None).expect("read");
+        std::fs::write(&file, br#"{"node_id":7}"#).expect("the file should be written");
+        let old = NodeIdentity::read(dir.path(), None).expect("the identity should be readable");
         assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
         let member = NodeIdentity {
             node: NodeId(7),
             cluster: Some(0xa1),
         };
-        member.write(dir.path()).expect("the identity is stored");
-        let read = NodeIdentity::read(dir.path(), Some(7)).expect("read");
+        member
+            .write(dir.path())
+            .expect("the identity should be stored");
+        let read =
+            NodeIdentity::read(dir.path(), Some(7)).expect("the identity should be readable");
         assert_eq!(read, Some(member));
         for bad in [
             "",
@@ -216,7 +219,7 @@ mod tests {
             "+0000000000000000000000000000001",
         ] {
             let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
-            std::fs::write(&file, text).expect("written");
+            std::fs::write(&file, text).expect("the file should be written");
             assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");
         }
     }

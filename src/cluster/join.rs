@@ -1,4 +1,4 @@
-//! The client side of joining: tries the members listed in a join token in turn.
+//! Joins a cluster as a new node. It tries the members listed in a join token in turn.
 
 use std::io;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::cluster::peer::{
 };
 
 /// The timeout per member, long enough for an election and a commit.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The initial backoff, which gives members time to apply a new token. It doubles with each
 /// attempt.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF_INITIAL: Duration = Duration::from_secs(1);
 
 /// The maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(8);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// The maximum size of a token file in bytes.
-pub(super) const FILE_BYTES_MAX: u64 = 16 * 1024;
+pub(super) const TOKEN_FILE_BYTES_MAX: u64 = 16 * 1024;
 
 /// An error in joining a cluster.
 #[derive(Debug, thiserror::Error)]
@@ -110,13 +110,13 @@ pub struct JoiningNode {
 pub async fn request_join(
     token: &DecodedJoinToken,
     first_address: Option<&str>,
-    newcomer: &JoiningNode,
+    joining_node: &JoiningNode,
     retry_for: Duration,
 ) -> Result<JoinAccepted, JoinError> {
     let token_key = token.key()?;
-    let (started, mut pause, mut attempts) = (SystemClock.micros(), PAUSE, 0);
+    let (started, mut backoff, mut attempts) = (SystemClock.micros(), BACKOFF_INITIAL, 0);
     loop {
-        let response = try_members(token, &token_key, first_address, newcomer).await;
+        let response = try_members(token, &token_key, first_address, joining_node).await;
         attempts += 1;
         let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) =
             response
@@ -134,16 +134,16 @@ pub async fn request_join(
         if attempts > 1 && must_give_up {
             return Err(error);
         }
-        tracing::warn!(%error, again_in_seconds = pause.as_secs(), "could not join the cluster yet");
-        tokio::time::sleep(pause).await;
-        pause = pause.saturating_mul(2).min(PAUSE_MAX);
+        tracing::warn!(%error, again_in_seconds = backoff.as_secs(), "could not join the cluster yet");
+        tokio::time::sleep(backoff).await;
+        backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
     }
 }
 
 /// A failed attempt at one address.
 struct FailedJoin<'a> {
     address: &'a str,
-    why: String,
+    reason: String,
     /// The member rejected the token.
     is_token_rejected: bool,
     /// The failure may be temporary.
@@ -154,7 +154,7 @@ impl<'a> FailedJoin<'a> {
     fn from_error(address: &'a str, error: &io::Error) -> Self {
         Self {
             address,
-            why: error.to_string(),
+            reason: error.to_string(),
             is_token_rejected: error
                 .get_ref()
                 .is_some_and(|inner| inner.is::<KeyRejected>()),
@@ -166,20 +166,20 @@ impl<'a> FailedJoin<'a> {
         }
     }
 
-    fn temporary(address: &'a str, why: &str) -> Self {
+    fn temporary(address: &'a str, reason: &str) -> Self {
         Self {
             address,
-            why: why.to_owned(),
+            reason: reason.to_owned(),
             is_token_rejected: false,
             is_temporary: true,
         }
     }
 }
 
-fn join_error(failures: &[FailedJoin<'_>]) -> JoinError {
+fn combine_failures(failures: &[FailedJoin<'_>]) -> JoinError {
     let texts = failures
         .iter()
-        .map(|failure| format!("{}: {}", failure.address, failure.why));
+        .map(|failure| format!("{}: {}", failure.address, failure.reason));
     let text = texts.collect::<Vec<_>>().join("; ");
     if failures.iter().any(|failure| failure.is_token_rejected) {
         return JoinError::UnknownToken { text };
@@ -193,7 +193,7 @@ async fn try_members(
     token: &DecodedJoinToken,
     token_key: &NodeKey,
     first_address: Option<&str>,
-    newcomer: &JoiningNode,
+    joining_node: &JoiningNode,
 ) -> Result<JoinAccepted, JoinError> {
     let addresses = token.addresses.iter().map(|address| &**address);
     let mut failures: Vec<FailedJoin<'_>> = Vec::new();
@@ -201,13 +201,13 @@ async fn try_members(
         if failures.iter().any(|failure| failure.address == address) {
             continue;
         }
-        // Verify the cluster before changing anything in it.
+        // Check that the node belongs to the token's cluster first, because a join request changes that cluster.
         let response = hello_at(
             address,
             &token.keys,
             token_key,
             hello_request(token.cluster),
-            TIMEOUT,
+            MEMBER_TIMEOUT,
         )
         .await;
         match response.map(|hello| hello.cluster_id) {
@@ -230,14 +230,14 @@ async fn try_members(
                 continue;
             }
         }
-        let own = &newcomer.key;
+        let own_key = &joining_node.key;
         match join(
             address,
             &token.keys,
             token_key,
-            own,
-            request(newcomer),
-            TIMEOUT,
+            own_key,
+            join_request(joining_node),
+            MEMBER_TIMEOUT,
         )
         .await
         {
@@ -251,7 +251,7 @@ async fn try_members(
             Err(error) => failures.push(FailedJoin::from_error(address, &error)),
         }
     }
-    Err(join_error(&failures))
+    Err(combine_failures(&failures))
 }
 
 /// Builds a `Hello` without a node ID, for a caller that may not be a member.
@@ -264,15 +264,16 @@ pub(super) fn hello_request(cluster: u128) -> Hello {
     }
 }
 
-/// Builds a join request. The proof is added once the TLS session exists.
-pub(super) fn request(newcomer: &JoiningNode) -> JoinRequest {
+/// Builds a join request. `public_key` and `signature` stay empty until the TLS session exists, because the signature
+/// is bound to that session.
+pub(super) fn join_request(joining_node: &JoiningNode) -> JoinRequest {
     JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),
-        peer_address: newcomer.address.clone(),
-        name: newcomer.name.clone(),
+        peer_address: joining_node.address.clone(),
+        name: joining_node.name.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
         level: FEATURE_LEVEL,
-        wanted: newcomer.wanted,
+        wanted: joining_node.wanted,
     }
 }

@@ -1,7 +1,7 @@
 //! The leader's membership task: adds learners, and promotes, demotes and removes members.
 //!
-//! It needs no named lease. Only the leader can change the membership, and each step is conditional
-//! on the term and membership that it observed.
+//! Unlike other background duties, the task needs no lease to exclude other nodes. Only the leader can change the
+//! membership, and each step takes effect only if the term and the membership are still those that the task observed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,16 +16,15 @@ use super::plan::{self, MembershipChange, MembershipView};
 use super::quorum::Voters;
 
 /// The interval between checks.
-const PERIOD: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The minimum number of checks for which a removed node still receives the log, so that it learns
-/// of its removal.
+/// A removed node keeps receiving the log for at least this many checks, so that it receives the entry that removes it.
 const LEAVING_CHECKS_MIN: u32 = 3;
 
-/// The maximum number of such checks, for a node that does not respond.
+/// After this many checks, a removed node stops receiving the log even if it has not caught up.
 const LEAVING_CHECKS_MAX: u32 = 12;
 
-/// The time limit for a role change, which may take a leadership transfer and two entries.
+/// The time limit for a role change, which may need a leadership transfer and two log entries.
 const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -34,11 +33,11 @@ const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 struct MembershipTracker {
     /// The voters at the previous check.
     voters: BTreeSet<NodeId>,
-    /// The demoted nodes, for feature levels at which the fleet cannot store them. Lost when the
-    /// leader changes.
+    /// The demoted nodes. This set is used only below `MEMBERS_LEVEL`, where the replicated state cannot store them. It
+    /// is lost when the leader changes.
     demoted: BTreeSet<NodeId>,
     /// The number of checks for which each removed node has remained a learner.
-    leaving: BTreeMap<NodeId, u32>,
+    leaving_checks: BTreeMap<NodeId, u32>,
 }
 
 impl MembershipTracker {
@@ -48,14 +47,14 @@ impl MembershipTracker {
             learners.filter(|node| self.voters.contains(node)).collect();
         self.demoted.extend(former_voters);
         self.demoted.retain(|node| status.learners.contains(node));
-        self.leaving
+        self.leaving_checks
             .retain(|node, _| status.learners.contains(node));
         self.voters = status.voters.iter().copied().collect();
     }
 
-    /// Counts a check and returns whether a removed node has had time to learn of its removal.
-    fn is_notified(&mut self, node: NodeId, lag: Option<u64>) -> bool {
-        let checks = self.leaving.entry(node).or_default();
+    /// Counts one check for a removed node. Returns whether the node has had enough time to receive its removal.
+    fn count_leaving_check(&mut self, node: NodeId, lag: Option<u64>) -> bool {
+        let checks = self.leaving_checks.entry(node).or_default();
         *checks += 1;
         let caught_up = lag == Some(0) && *checks >= LEAVING_CHECKS_MIN;
         caught_up || *checks >= LEAVING_CHECKS_MAX
@@ -78,7 +77,7 @@ pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole
     }
 }
 
-/// Returns the current voters and the nodes that the fleet considers live.
+/// Returns the current voters and the nodes that are live according to the replicated state.
 #[must_use]
 pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
     let live = fleet.nodes().filter(|node| node.live).map(|node| node.id);
@@ -90,7 +89,7 @@ pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
 
 /// Applies planned membership changes whenever this node is the leader. Runs until `stop` is cancelled.
 pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(PERIOD);
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut tracker = MembershipTracker::default();
     loop {
@@ -106,7 +105,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
         tracker.observe(&status);
         let view = consensus.view();
         let members = membership_view(&status, &view.fleet, &tracker, voters_max);
-        let Some(step) = plan::next(&members) else {
+        let Some(step) = plan::next_change(&members) else {
             continue;
         };
         let step = match step {
@@ -120,7 +119,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
             },
             MembershipChange::SetVoters(voters) => MemberStep::Vote(voters),
             MembershipChange::Remove(node)
-                if tracker.is_notified(node, members.lag.get(&node).copied()) =>
+                if tracker.count_leaving_check(node, members.lag.get(&node).copied()) =>
             {
                 MemberStep::Remove(node)
             }
@@ -146,7 +145,7 @@ fn membership_view(
         (*node, entries_behind)
     });
     MembershipView {
-        now: voters(status, fleet),
+        current: voters(status, fleet),
         learners: status.learners.iter().copied().collect(),
         peers: fleet.peers().map(|peer| peer.id).collect(),
         lag: lag.collect(),
@@ -187,20 +186,26 @@ mod tests {
     fn a_demoted_node_is_not_promoted_again() {
         let mut tracker = MembershipTracker::default();
         tracker.observe(&status(&[1], &[2]));
-        assert!(tracker.demoted.is_empty(), "a newcomer is not held back");
+        assert!(
+            tracker.demoted.is_empty(),
+            "a new learner should not count as demoted"
+        );
         tracker.observe(&status(&[1, 2, 3], &[]));
         tracker.observe(&status(&[1, 2], &[3]));
         tracker.observe(&status(&[1, 2], &[3]));
         assert_eq!(tracker.demoted, [NodeId(3)].into());
         tracker.observe(&status(&[1, 2, 3], &[]));
-        assert!(tracker.demoted.is_empty(), "an operator promoted it");
+        assert!(
+            tracker.demoted.is_empty(),
+            "a promotion should clear the demotion"
+        );
     }
 
     #[test]
     fn removal_waits_a_limited_time_for_the_node_to_catch_up() {
         let mut tracker = MembershipTracker::default();
         let checks_until_notified = |tracker: &mut MembershipTracker, lag| {
-            (1..=LEAVING_CHECKS_MAX).find(|_| tracker.is_notified(NodeId(2), lag))
+            (1..=LEAVING_CHECKS_MAX).find(|_| tracker.count_leaving_check(NodeId(2), lag))
         };
         assert_eq!(
             checks_until_notified(&mut tracker, Some(0)),

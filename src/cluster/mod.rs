@@ -25,7 +25,7 @@ pub use join::{JoinError, JoiningNode, request_join};
 pub use members::{drive as drive_members, voters, wait_for_role};
 pub use peering::{Peering, PeeringError};
 pub use pending_move::{MoveError, PendingMove};
-pub use quorum::no_leader;
+pub use quorum::explain_no_leader;
 pub use removal::wait_for_removal;
 pub use restart_check::{RestartCheck, check_restart, run_restart_checks};
 pub use superseded::Superseded;

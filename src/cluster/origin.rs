@@ -1,4 +1,5 @@
-//! The origins of proposals that a node makes itself.
+//! Builds the [`Origin`] of proposals that a node makes on its own behalf. An origin identifies the actor and the
+//! request behind a proposed change.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ pub fn of_node(node: NodeId) -> Origin {
 
 /// Like [`of_node`], with an idempotency key. Use the same `nonce` for all retries of one
 /// operation.
-pub fn of_node_once(node: NodeId, nonce: [u8; 16]) -> Origin {
+pub fn of_node_idempotent(node: NodeId, nonce: [u8; 16]) -> Origin {
     let key = format!("node:{node}:{}", hex::encode(nonce)).into();
     let digest = [0; 32];
     Origin {

@@ -1,4 +1,5 @@
-//! The node's key, peer listener and list of peers, kept in sync with the fleet.
+//! Manages this node's key, its listener for other nodes, and its address book. The address book follows the peer
+//! records in the fleet, which is the cluster's replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,7 +26,7 @@ use crate::entropy::Entropy;
 use crate::tasks::Tasks;
 
 /// The interval at which peers are synchronized with the fleet.
-const PERIOD: Duration = Duration::from_millis(100);
+const SYNC_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An error in setting up communication with peers.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +67,7 @@ pub struct Peering {
     pub peers: Peers,
     book: AddressBook,
     /// The address book as it was when this process started.
-    initial: BTreeMap<NodeId, PeerEndpoint>,
+    initial_endpoints: BTreeMap<NodeId, PeerEndpoint>,
     trust: TrustedKeys,
     listen: SocketAddr,
     advertise: Option<String>,
@@ -75,9 +76,9 @@ pub struct Peering {
     runtime: Handle,
     tasks: Tasks,
     /// Members whose announced address differs from the one in the fleet.
-    moved: parking_lot::Mutex<BTreeMap<NodeId, AddressChange>>,
+    address_changes: parking_lot::Mutex<BTreeMap<NodeId, AddressChange>>,
     /// The advertised address, once the listener is open.
-    opened: Mutex<Option<Arc<str>>>,
+    advertised_address: Mutex<Option<Arc<str>>>,
 }
 
 impl Peering {
@@ -100,7 +101,7 @@ impl Peering {
         let peering = Self {
             peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
             key,
-            initial: BTreeMap::clone(&book.all()),
+            initial_endpoints: BTreeMap::clone(&book.all()),
             book,
             trust,
             listen: config.peer.listen,
@@ -108,8 +109,8 @@ impl Peering {
             data_dir,
             runtime: runtime.cloned().unwrap_or_else(Handle::current),
             tasks,
-            moved: parking_lot::Mutex::default(),
-            opened: Mutex::default(),
+            address_changes: parking_lot::Mutex::default(),
+            advertised_address: Mutex::default(),
         };
         peering.trust_known_peers();
         Ok(Arc::new(peering))
@@ -152,23 +153,23 @@ impl Peering {
     /// Fails if the address cannot be bound or no address can be advertised.
     pub async fn open(
         &self,
-        own: Option<NodeId>,
+        own_id: Option<NodeId>,
         peer_address: Option<&str>,
         peer_service: &Arc<impl PeerHandler>,
     ) -> Result<Arc<str>, PeeringError> {
-        let mut opened = self.opened.lock().await;
-        if let Some(address) = &*opened {
+        let mut advertised_address = self.advertised_address.lock().await;
+        if let Some(address) = &*advertised_address {
             return Ok(address.clone());
         }
         let ip = self.listen.ip();
         if self.advertise.is_none() && ip.is_unspecified() && peer_address.is_none() {
             return Err(PeeringError::NotAdvertisable(self.listen));
         }
-        let bound = self.listen_on(own, peer_service).await?;
+        let bound = self.bind_listener(own_id, peer_service).await?;
         let address: Arc<str> = match (&self.advertise, peer_address) {
             (Some(configured), _) => configured.as_str().into(),
             (None, Some(peer_address)) if ip.is_unspecified() => {
-                let ip = own_address(peer_address, ip)
+                let ip = local_ip_towards(peer_address, ip)
                     .await
                     .ok_or(PeeringError::NotAdvertisable(bound))?;
                 SocketAddr::new(ip, bound.port()).to_string().into()
@@ -176,32 +177,32 @@ impl Peering {
             (None, _) => bound.to_string().into(),
         };
         tracing::info!(real = %bound, advertised = %address, "the peer listener is open");
-        *opened = Some(address.clone());
+        *advertised_address = Some(address.clone());
         Ok(address)
     }
 
-    /// Binds the listener. With port 0, prefers the port that peers already know.
-    async fn listen_on(
+    /// Binds the listener. If the configured port is 0, first tries the previous port, which peers have stored.
+    async fn bind_listener(
         &self,
-        own: Option<NodeId>,
+        own_id: Option<NodeId>,
         peer_service: &Arc<impl PeerHandler>,
     ) -> Result<SocketAddr, PeeringError> {
-        let entry = own.and_then(|own| self.book.of(own));
+        let entry = own_id.and_then(|id| self.book.of(id));
         let port = entry.and_then(|entry| entry.address.rsplit(':').next()?.parse().ok());
         if let Some(port) = port.filter(|_| self.listen.port() == 0) {
             let previous = SocketAddr::new(self.listen.ip(), port);
-            if let Ok(bound) = self.listen_at(previous, peer_service).await {
+            if let Ok(bound) = self.bind_at(previous, peer_service).await {
                 return Ok(bound);
             }
         }
-        let listen = self.listen_at(self.listen, peer_service).await;
+        let listen = self.bind_at(self.listen, peer_service).await;
         listen.map_err(|source| PeeringError::Listen {
             address: self.listen,
             source,
         })
     }
 
-    async fn listen_at(
+    async fn bind_at(
         &self,
         address: SocketAddr,
         peer_service: &Arc<impl PeerHandler>,
@@ -217,8 +218,8 @@ impl Peering {
     }
 
     /// Returns this node's peer record, if its listener is open.
-    pub async fn own(&self, id: NodeId) -> Option<Peer> {
-        let address = self.opened.lock().await.clone()?;
+    pub async fn own_peer(&self, id: NodeId) -> Option<Peer> {
+        let address = self.advertised_address.lock().await.clone()?;
         Some(Peer {
             id,
             key: self.key.key_hash(),
@@ -245,8 +246,8 @@ impl Peering {
         self.trust.set_members(&members.collect());
     }
 
-    /// Updates peers and trusted keys from the fleet. A removed node stays known while it is a Raft
-    /// member, so that it learns of its removal.
+    /// Updates peers and trusted keys from the fleet. A removed node stays in the address book while it is still a Raft
+    /// member, so that it can receive the entry that removes it.
     fn sync(&self, consensus: &Consensus) {
         let view = consensus.view();
         let status = consensus.status();
@@ -255,27 +256,28 @@ impl Peering {
         let fleet_has_peers = !endpoints.is_empty();
         self.apply_address_changes(&mut endpoints);
         let before = self.book.all();
-        for (node, leaving) in &*before {
+        for (node, endpoint) in &*before {
             if !endpoints.contains_key(node)
                 && (!fleet_has_peers || members().any(|member| member == node))
             {
-                endpoints.insert(*node, leaving.clone());
+                endpoints.insert(*node, endpoint.clone());
             }
         }
         self.set_peers(endpoints);
         // Include spent and expired tokens, so that their holders get a precise error.
         let tokens = view.fleet.join_tokens();
-        let bearers: BTreeSet<_> = tokens.map(|token| token.hash).collect();
-        self.trust.set_join_tokens(&bearers);
+        let token_keys: BTreeSet<_> = tokens.map(|token| token.hash).collect();
+        self.trust.set_join_tokens(&token_keys);
         let cluster_id = view.fleet.meta().lineage;
         let removed = view.fleet.removed_peers();
         let removed = removed.map(|(node, key)| (key, RemovalNotice { cluster_id, node }));
         self.trust.set_removed(&removed.collect());
     }
 
-    /// Applies each announced address until the fleet records a change for that member.
+    /// Overrides `endpoints` with the addresses that members have announced. An override is dropped once the fleet no
+    /// longer has the member's old address.
     fn apply_address_changes(&self, endpoints: &mut BTreeMap<NodeId, PeerEndpoint>) {
-        self.moved.lock().retain(|node, moved| {
+        self.address_changes.lock().retain(|node, moved| {
             let member = endpoints
                 .get_mut(node)
                 .filter(|entry| entry.address == moved.from);
@@ -296,7 +298,7 @@ impl Peering {
         };
         tracing::info!(peer.id = node.0, from = %member.address, to = %address, "a member has a new address");
         {
-            let mut moved = self.moved.lock();
+            let mut moved = self.address_changes.lock();
             let before = moved.get(&node).map(|moved| moved.from.clone());
             let from = before.unwrap_or_else(|| member.address.clone());
             moved.insert(
@@ -321,8 +323,8 @@ impl Peering {
     /// Returns this node and the members whose addresses have changed since it started.
     ///
     /// This includes changes that the fleet has recorded, because the caller may not receive the log.
-    pub async fn moved(&self, node: NodeId) -> Vec<MemberAddress> {
-        let own = self.own(node).await.map(|own| MemberAddress {
+    pub async fn changed_addresses(&self, node: NodeId) -> Vec<MemberAddress> {
+        let own = self.own_peer(node).await.map(|own| MemberAddress {
             node,
             key: own.key,
             address: own.address,
@@ -330,7 +332,7 @@ impl Peering {
         let book = self.book.all();
         let moved = book
             .iter()
-            .filter(|(id, entry)| **id != node && self.initial.get(*id) != Some(*entry));
+            .filter(|(id, entry)| **id != node && self.initial_endpoints.get(*id) != Some(*entry));
         let moved = moved.map(|(id, entry)| MemberAddress {
             node: *id,
             key: entry.key,
@@ -366,9 +368,9 @@ impl Peering {
         drop(tasks.spawn_blocking(move || self.sync(&consensus)).await);
     }
 
-    /// Keeps the peers in sync with the fleet until `stop`.
+    /// Keeps the peers in sync with the fleet until `stop` is cancelled.
     pub async fn drive(self: Arc<Self>, consensus: Consensus, stop: CancellationToken) {
-        let mut tick = tokio::time::interval(PERIOD);
+        let mut tick = tokio::time::interval(SYNC_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -409,7 +411,7 @@ fn fleet_endpoints(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
 }
 
 /// Returns the local address of the route to `peer_address`, without sending a packet.
-async fn own_address(peer_address: &str, bind_ip: IpAddr) -> Option<IpAddr> {
+async fn local_ip_towards(peer_address: &str, bind_ip: IpAddr) -> Option<IpAddr> {
     let socket = tokio::net::UdpSocket::bind(SocketAddr::new(bind_ip, 0))
         .await
         .ok()?;

@@ -1,7 +1,7 @@
-//! Moves a standalone node into another cluster.
+//! Moves a standalone node, which is the only member of its own cluster, into another cluster.
 //!
-//! The running node joins, saves its new identity to a file and restarts. The next start sets the
-//! old data aside, and can repeat that after a crash.
+//! The running node joins, saves its new identity to a file and restarts. At the next start, it moves its old data into
+//! an archive directory. That step can safely be repeated after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +18,7 @@ use crate::cluster::identity::{IdentityError, NodeIdentity, replace};
 use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
 
 /// The file that holds a pending move.
-const FILE: &str = "moving.json";
+const MOVE_FILE: &str = "moving.json";
 
 /// The files of the old cluster. The key stays, because it identifies the node in the new cluster.
 const OLD_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
@@ -30,7 +30,7 @@ pub enum MoveError {
     #[error("cannot set aside the data that this node had before it joined")]
     Io(#[from] io::Error),
     /// The file of the pending move is damaged.
-    #[error("{FILE} is damaged: remove it to stay standalone, or join again")]
+    #[error("{MOVE_FILE} is damaged: remove it to stay standalone, or join again")]
     Damaged(#[source] serde_json::Error),
     /// The new identity could not be saved.
     #[error(transparent)]
@@ -46,7 +46,7 @@ pub struct PendingMove {
     node_id: u64,
     cluster_id: u128,
     members: Vec<StoredMember>,
-    /// The wall time in the name of the directory for the old data.
+    /// The wall-clock time of the join. It becomes part of the name of the archive directory.
     noted_ms: u64,
 }
 
@@ -60,7 +60,7 @@ struct StoredMember {
 impl PendingMove {
     /// Creates a pending move from the response to a join request.
     #[must_use]
-    pub fn to(joined: &JoinAccepted, newcomer: &JoiningNode, wall_ms: u64) -> Self {
+    pub fn new(joined: &JoinAccepted, newcomer: &JoiningNode, wall_ms: u64) -> Self {
         let entries = endpoints(joined, newcomer).into_iter();
         let members = entries.map(|(node, endpoint)| StoredMember {
             node_id: node.0,
@@ -81,7 +81,7 @@ impl PendingMove {
     /// Fails if the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from)?;
-        replace(&data_dir.join(FILE), &bytes)
+        replace(&data_dir.join(MOVE_FILE), &bytes)
     }
 
     /// Completes a pending move, if any, and returns the path of the old data. Call this before
@@ -90,7 +90,7 @@ impl PendingMove {
     /// # Errors
     /// Fails if the directory cannot be changed or the file is damaged.
     pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, MoveError> {
-        let bytes = match std::fs::read(data_dir.join(FILE)) {
+        let bytes = match std::fs::read(data_dir.join(MOVE_FILE)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.into()),
@@ -99,35 +99,37 @@ impl PendingMove {
             // Opening the store will report the process that holds the lock.
             return Ok(None);
         }
-        let moving: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
-        let archive_dir = data_dir.join(format!("set-aside-{}", moving.noted_ms));
+        let pending: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
+        let archive_dir = data_dir.join(format!("set-aside-{}", pending.noted_ms));
         let archive_exists = archive_dir.is_dir();
         if !archive_exists {
             std::fs::create_dir(&archive_dir)?;
         }
         for name in OLD_FILES {
             let (from, to) = (data_dir.join(name), archive_dir.join(name));
-            // If the target exists, it was moved before a crash, and the source is already new.
+            // If the target exists, an interrupted attempt has already moved it, and the source belongs to the new
+            // cluster.
             if !to.try_exists()? && from.try_exists()? {
                 std::fs::rename(from, to)?;
             }
         }
-        moving.install(data_dir)?;
-        std::fs::remove_file(data_dir.join(FILE))?;
+        pending.install(data_dir)?;
+        std::fs::remove_file(data_dir.join(MOVE_FILE))?;
         std::fs::File::open(data_dir)?.sync_all()?;
         Ok(Some(archive_dir))
     }
 
+    /// Writes the address book and the identity for the new cluster.
     fn install(self, data_dir: &Path) -> Result<(), MoveError> {
-        let others = self.members.into_iter().map(|other| {
+        let entries = self.members.into_iter().map(|member| {
             let endpoint = PeerEndpoint {
-                address: other.address,
-                key: other.key,
+                address: member.address,
+                key: member.key,
             };
-            (NodeId(other.node_id), endpoint)
+            (NodeId(member.node_id), endpoint)
         });
         let book = AddressBook::new();
-        book.set(others.collect::<BTreeMap<_, _>>());
+        book.set(entries.collect::<BTreeMap<_, _>>());
         book.save(data_dir)?;
         let identity = NodeIdentity {
             node: NodeId(self.node_id),
@@ -188,12 +190,15 @@ mod tests {
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = standalone_dir();
-        PendingMove::to(&joined(), &newcomer(), 5)
+        PendingMove::new(&joined(), &newcomer(), 5)
             .save(dir.path())
             .unwrap();
-        let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
-        assert_eq!(std::fs::read(aside.join("store/rows")).unwrap(), b"old");
-        assert!(path_exists(&aside.join("identity.json")));
+        let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
+        assert_eq!(
+            std::fs::read(archive_dir.join("store/rows")).unwrap(),
+            b"old"
+        );
+        assert!(path_exists(&archive_dir.join("identity.json")));
         assert!(
             !path_exists(&dir.path().join("store")) && path_exists(&dir.path().join("peer.key"))
         );
@@ -208,20 +213,20 @@ mod tests {
     #[test]
     fn a_crash_half_way_is_finished_by_the_next_start() {
         let dir = standalone_dir();
-        PendingMove::to(&joined(), &newcomer(), 5)
+        PendingMove::new(&joined(), &newcomer(), 5)
             .save(dir.path())
             .unwrap();
-        let saved_move = std::fs::read(dir.path().join(FILE)).unwrap();
-        let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
+        let saved_move = std::fs::read(dir.path().join(MOVE_FILE)).unwrap();
+        let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
         // Simulate a crash after the new identity was written, but before the file was removed.
-        std::fs::write(dir.path().join(FILE), saved_move).unwrap();
+        std::fs::write(dir.path().join(MOVE_FILE), saved_move).unwrap();
         assert_eq!(
             PendingMove::finish(dir.path()).unwrap(),
-            Some(aside.clone())
+            Some(archive_dir.clone())
         );
         let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!(identity.node, NodeId(3));
-        let old = std::fs::read_to_string(aside.join("identity.json")).unwrap();
+        let old = std::fs::read_to_string(archive_dir.join("identity.json")).unwrap();
         assert!(old.contains("\"node_id\":1"), "{old}");
     }
 }

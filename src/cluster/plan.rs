@@ -9,14 +9,14 @@ use ampora_raft::ids::NodeId;
 
 use super::quorum::Voters;
 
-/// A learner within this many entries has caught up. That is a few seconds of a busy log.
+/// A learner has caught up if it is at most this many entries behind. A busy cluster writes that many in a few seconds.
 pub const CAUGHT_UP_LAG: u64 = 1_000;
 
 /// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipView {
     /// The current voters and live nodes.
-    pub now: Voters,
+    pub current: Voters,
     /// The current learners.
     pub learners: BTreeSet<NodeId>,
     /// The nodes that have a peer record in the fleet.
@@ -46,13 +46,13 @@ pub enum MembershipChange {
 
 /// Returns the next membership change, if one is needed.
 #[must_use]
-pub fn next(members: &MembershipView) -> Option<MembershipChange> {
+pub fn next_change(members: &MembershipView) -> Option<MembershipChange> {
     let is_member =
-        |node: &NodeId| members.now.voters.contains(node) || members.learners.contains(node);
+        |node: &NodeId| members.current.voters.contains(node) || members.learners.contains(node);
     if let Some(joined) = members.peers.iter().find(|node| !is_member(node)) {
         return Some(MembershipChange::AddLearner(*joined));
     }
-    // A single node has no peer records before its first join token.
+    // A standalone node has no peer records until it creates a join token, so an empty set implies no removal.
     if !members.peers.is_empty()
         && let Some(removed) = members
             .learners
@@ -66,13 +66,14 @@ pub fn next(members: &MembershipView) -> Option<MembershipChange> {
 
 /// Plans the next demotion that does not lose the quorum.
 fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
-    let voting = members.demoted.intersection(&members.now.voters);
-    let mut demotable = voting.filter(|node| members.now.may_lose(**node, "demoting").is_ok());
+    let voting = members.demoted.intersection(&members.current.voters);
+    let mut demotable =
+        voting.filter(|node| members.current.check_removal(**node, "demoting").is_ok());
     let node = demotable.next()?;
     if *node == members.leader {
         return Some(MembershipChange::TransferLeadership);
     }
-    let rest = members.now.voters.iter().filter(|voter| *voter != node);
+    let rest = members.current.voters.iter().filter(|voter| *voter != node);
     Some(MembershipChange::SetVoters(rest.copied().collect()))
 }
 
@@ -86,21 +87,21 @@ fn plan_promotion(members: &MembershipView) -> Option<BTreeSet<NodeId>> {
         .collect();
     // Prefer the smallest lag.
     ready.sort_by_key(|node| (members.lag.get(node).copied(), *node));
-    let voter_count = members.now.voters.len();
-    let missing = if voter_count.is_multiple_of(2) { 1 } else { 2 };
-    if ready.len() < missing || voter_count + missing > members.voters_max {
+    let voter_count = members.current.voters.len();
+    let promotions_needed = if voter_count.is_multiple_of(2) { 1 } else { 2 };
+    if ready.len() < promotions_needed || voter_count + promotions_needed > members.voters_max {
         return None;
     }
-    let mut after = members.now.voters.clone();
-    after.extend(ready.into_iter().take(missing));
-    let allowed = members.now.may_become(&after, "promoting");
+    let mut after = members.current.voters.clone();
+    after.extend(ready.into_iter().take(promotions_needed));
+    let allowed = members.current.check_new_voters(&after, "promoting");
     allowed.is_ok().then_some(after)
 }
 
 fn is_ready(members: &MembershipView, node: NodeId) -> bool {
     let lag = members.lag.get(&node).copied();
     !members.demoted.contains(&node)
-        && members.now.live.contains(&node)
+        && members.current.live.contains(&node)
         && lag.is_some_and(|lag| lag <= CAUGHT_UP_LAG)
 }
 
@@ -114,15 +115,15 @@ mod tests {
 
     /// Returns a cluster in which all nodes are live and caught up.
     fn members(voters: &[u64], learners: &[u64]) -> MembershipView {
-        let all: BTreeSet<NodeId> = ids(&[voters, learners].concat());
+        let nodes: BTreeSet<NodeId> = ids(&[voters, learners].concat());
         MembershipView {
-            now: Voters {
+            current: Voters {
                 voters: ids(voters),
-                live: all.clone(),
+                live: nodes.clone(),
             },
             learners: ids(learners),
-            lag: all.iter().map(|node| (*node, 0)).collect(),
-            peers: all,
+            lag: nodes.iter().map(|node| (*node, 0)).collect(),
+            peers: nodes,
             leader: NodeId(1),
             demoted: BTreeSet::new(),
             voters_max: 5,
@@ -134,19 +135,19 @@ mod tests {
         let mut joining = members(&[1], &[]);
         joining.peers = ids(&[1, 2, 3]);
         assert_eq!(
-            next(&joining),
+            next_change(&joining),
             Some(MembershipChange::AddLearner(NodeId(2)))
         );
     }
 
     #[test]
-    fn two_are_promoted_at_once_so_that_the_number_stays_odd() {
-        assert_eq!(next(&members(&[1], &[])), None);
-        assert_eq!(next(&members(&[1], &[2])), None);
-        let step = next(&members(&[1], &[2, 3]));
+    fn learners_are_promoted_in_pairs_to_keep_the_voter_count_odd() {
+        assert_eq!(next_change(&members(&[1], &[])), None);
+        assert_eq!(next_change(&members(&[1], &[2])), None);
+        let step = next_change(&members(&[1], &[2, 3]));
         assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 3]))));
-        assert_eq!(next(&members(&[1, 2, 3], &[4])), None);
-        let step = next(&members(&[1, 2, 3], &[4, 5]));
+        assert_eq!(next_change(&members(&[1, 2, 3], &[4])), None);
+        let step = next_change(&members(&[1, 2, 3], &[4, 5]));
         assert_eq!(
             step,
             Some(MembershipChange::SetVoters(ids(&[1, 2, 3, 4, 5])))
@@ -155,19 +156,19 @@ mod tests {
 
     #[test]
     fn one_promotion_restores_an_odd_number() {
-        let step = next(&members(&[1, 2], &[4]));
+        let step = next_change(&members(&[1, 2], &[4]));
         assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 4]))));
-        assert_eq!(next(&members(&[1, 2], &[])), None);
+        assert_eq!(next_change(&members(&[1, 2], &[])), None);
     }
 
     #[test]
     fn voters_never_exceed_the_maximum() {
-        let mut five = members(&[1, 2, 3], &[4, 5]);
-        five.voters_max = 3;
-        assert_eq!(next(&five), None);
-        let mut one = members(&[1], &[2, 3]);
-        one.voters_max = 1;
-        assert_eq!(next(&one), None);
+        let mut cluster = members(&[1, 2, 3], &[4, 5]);
+        cluster.voters_max = 3;
+        assert_eq!(next_change(&cluster), None);
+        let mut single_voter = members(&[1], &[2, 3]);
+        single_voter.voters_max = 1;
+        assert_eq!(next_change(&single_voter), None);
     }
 
     #[test]
@@ -175,63 +176,69 @@ mod tests {
         let ready = members(&[1], &[2, 3]);
         let mut slow = ready.clone();
         slow.lag.insert(NodeId(3), CAUGHT_UP_LAG + 1);
-        assert_eq!(next(&slow), None);
+        assert_eq!(next_change(&slow), None);
         let mut unknown = ready.clone();
         unknown.lag.remove(&NodeId(3));
-        assert_eq!(next(&unknown), None);
+        assert_eq!(next_change(&unknown), None);
         let mut dead = ready.clone();
-        dead.now.live.remove(&NodeId(3));
-        assert_eq!(next(&dead), None);
+        dead.current.live.remove(&NodeId(3));
+        assert_eq!(next_change(&dead), None);
         let mut demoted = ready;
         demoted.demoted.insert(NodeId(2));
-        assert_eq!(next(&demoted), None);
+        assert_eq!(next_change(&demoted), None);
     }
 
     #[test]
     fn a_demoted_node_stops_voting_and_a_leader_hands_over_first() {
-        let mut three = members(&[1, 2, 3], &[]);
-        three.demoted.insert(NodeId(3));
+        let mut cluster = members(&[1, 2, 3], &[]);
+        cluster.demoted.insert(NodeId(3));
         assert_eq!(
-            next(&three),
+            next_change(&cluster),
             Some(MembershipChange::SetVoters(ids(&[1, 2])))
         );
-        three.demoted = ids(&[1]);
-        assert_eq!(next(&three), Some(MembershipChange::TransferLeadership));
-        three.leader = NodeId(2);
+        cluster.demoted = ids(&[1]);
         assert_eq!(
-            next(&three),
+            next_change(&cluster),
+            Some(MembershipChange::TransferLeadership)
+        );
+        cluster.leader = NodeId(2);
+        assert_eq!(
+            next_change(&cluster),
             Some(MembershipChange::SetVoters(ids(&[2, 3])))
         );
     }
 
     #[test]
     fn demotion_waits_while_the_quorum_needs_the_voter() {
-        let mut three = members(&[1, 2, 3], &[]);
-        three.demoted.insert(NodeId(2));
-        three.now.live.remove(&NodeId(3));
-        assert_eq!(next(&three), None);
-        let mut one = members(&[1], &[2]);
-        one.demoted.insert(NodeId(1));
-        assert_eq!(next(&one), None);
+        let mut cluster = members(&[1, 2, 3], &[]);
+        cluster.demoted.insert(NodeId(2));
+        cluster.current.live.remove(&NodeId(3));
+        assert_eq!(next_change(&cluster), None);
+        let mut single_voter = members(&[1], &[2]);
+        single_voter.demoted.insert(NodeId(1));
+        assert_eq!(next_change(&single_voter), None);
     }
 
     #[test]
     fn the_learner_with_the_smallest_lag_is_promoted_first() {
-        let mut four = members(&[1, 2], &[3, 4]);
-        four.lag.insert(NodeId(3), 9);
+        let mut cluster = members(&[1, 2], &[3, 4]);
+        cluster.lag.insert(NodeId(3), 9);
         assert_eq!(
-            next(&four),
+            next_change(&cluster),
             Some(MembershipChange::SetVoters(ids(&[1, 2, 4])))
         );
     }
 
     #[test]
     fn a_learner_without_a_peer_record_is_removed() {
-        let mut gone = members(&[1, 2, 3], &[4]);
-        gone.peers.remove(&NodeId(4));
-        assert_eq!(next(&gone), Some(MembershipChange::Remove(NodeId(4))));
+        let mut cluster = members(&[1, 2, 3], &[4]);
+        cluster.peers.remove(&NodeId(4));
+        assert_eq!(
+            next_change(&cluster),
+            Some(MembershipChange::Remove(NodeId(4)))
+        );
         let mut alone = members(&[1], &[]);
         alone.peers.clear();
-        assert_eq!(next(&alone), None);
+        assert_eq!(next_change(&alone), None);
     }
 }

@@ -14,7 +14,7 @@ pub struct Voters {
     pub live: BTreeSet<NodeId>,
 }
 
-/// The reason why a change is refused. The message includes the calculation.
+/// The reason why a change is refused. The message includes the numbers of voters that led to the refusal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
     /// No voter would be left.
@@ -51,12 +51,12 @@ pub enum QuorumError {
     },
     /// The proposed leader is not a live voter.
     #[error(
-        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", voter_or_voters(*voters), ineligible_text(*why)
+        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", voter_or_voters(*voters), describe_ineligible(*why)
     )]
     CannotLead {
         /// The proposed leader.
         node: NodeId,
-        /// The condition that it does not meet.
+        /// The reason why the node cannot lead.
         why: Ineligible,
         /// The current number of voters.
         voters: usize,
@@ -88,9 +88,9 @@ pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Explains why this node has no working leader, with the numbers if too few voters are reachable.
+/// Explains why this node has no working leader. If too few voters are reachable, the text states how many are needed.
 #[must_use]
-pub fn no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String {
+pub fn explain_no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String {
     let voters = status.voters.len();
     let mut reached = status.voters.clone();
     reached.retain(|voter| !unreachable.contains(voter));
@@ -114,7 +114,7 @@ impl Voters {
     /// Returns whether a majority of the voters is live.
     #[must_use]
     pub fn has_quorum(&self) -> bool {
-        !self.voters.is_empty() && self.live_of(&self.voters) >= majority(self.voters.len())
+        !self.voters.is_empty() && self.count_live(&self.voters) >= majority(self.voters.len())
     }
 
     /// Checks that `node` can stop voting. `change` describes the operation, such as "removing node
@@ -122,7 +122,7 @@ impl Voters {
     ///
     /// # Errors
     /// Fails if there is no quorum before or after the change.
-    pub fn may_lose(&self, node: NodeId, change: &str) -> Result<(), QuorumError> {
+    pub fn check_removal(&self, node: NodeId, change: &str) -> Result<(), QuorumError> {
         if !self.voters.contains(&node) {
             return Ok(());
         }
@@ -131,15 +131,19 @@ impl Voters {
         if after.is_empty() {
             return Err(QuorumError::LastVoter(node));
         }
-        self.may_become(&after, change)
+        self.check_new_voters(&after, change)
     }
 
     /// Checks that the voters can be replaced by `after`.
     ///
     /// # Errors
     /// Fails if there is no quorum before or after the change.
-    pub fn may_become(&self, after: &BTreeSet<NodeId>, change: &str) -> Result<(), QuorumError> {
-        let live_before = self.live_of(&self.voters);
+    pub fn check_new_voters(
+        &self,
+        after: &BTreeSet<NodeId>,
+        change: &str,
+    ) -> Result<(), QuorumError> {
+        let live_before = self.count_live(&self.voters);
         if !self.has_quorum() {
             return Err(QuorumError::NoQuorum {
                 voters: self.voters.len(),
@@ -147,7 +151,7 @@ impl Voters {
                 needs: majority(self.voters.len()),
             });
         }
-        let (live_after, needs) = (self.live_of(after), majority(after.len()));
+        let (live_after, needs) = (self.count_live(after), majority(after.len()));
         if live_after < needs {
             return Err(QuorumError::WouldLose {
                 before: self.voters.len(),
@@ -165,8 +169,12 @@ impl Voters {
     ///
     /// # Errors
     /// Fails without a quorum or a suitable live voter.
-    pub fn may_lead(&self, to: Option<NodeId>, leader: Option<NodeId>) -> Result<(), QuorumError> {
-        let (voters, live) = (self.voters.len(), self.live_of(&self.voters));
+    pub fn check_leader_transfer(
+        &self,
+        to: Option<NodeId>,
+        leader: Option<NodeId>,
+    ) -> Result<(), QuorumError> {
+        let (voters, live) = (self.voters.len(), self.count_live(&self.voters));
         if to.is_some() && to == leader {
             return Ok(());
         }
@@ -198,7 +206,7 @@ impl Voters {
         })
     }
 
-    fn live_of(&self, voters: &BTreeSet<NodeId>) -> usize {
+    fn count_live(&self, voters: &BTreeSet<NodeId>) -> usize {
         voters.intersection(&self.live).count()
     }
 }
@@ -207,7 +215,7 @@ const fn voter_or_voters(count: usize) -> &'static str {
     if count == 1 { "voter" } else { "voters" }
 }
 
-const fn ineligible_text(why: Ineligible) -> &'static str {
+const fn describe_ineligible(why: Ineligible) -> &'static str {
     match why {
         Ineligible::NotVoter => "does not vote",
         Ineligible::NotLive => "is not live",
@@ -231,7 +239,7 @@ mod tests {
             ..RaftStatus::default()
         };
         let why = |status: &RaftStatus, unreachable: &[u64]| {
-            no_leader(status, &unreachable.iter().copied().map(NodeId).collect())
+            explain_no_leader(status, &unreachable.iter().copied().map(NodeId).collect())
         };
         assert_eq!(
             why(&status, &[2, 3]),
@@ -255,91 +263,99 @@ mod tests {
         }
     }
 
-    fn removing(cluster: &Voters, node: u64) -> Result<(), String> {
+    fn try_remove(cluster: &Voters, node: u64) -> Result<(), String> {
         cluster
-            .may_lose(NodeId(node), &format!("removing node {node}"))
+            .check_removal(NodeId(node), &format!("removing node {node}"))
             .map_err(|error| error.to_string())
     }
 
     #[test]
     fn errors_include_the_calculation() {
-        let three = voters(&[1, 2, 3], &[1, 2]);
+        let three_voters = voters(&[1, 2, 3], &[1, 2]);
         assert_eq!(
-            removing(&three, 2),
+            try_remove(&three_voters, 2),
             Err(
                 "3 voters, 2 live; removing node 2 leaves 2 voters of which 1 is live: quorum needs 2"
                     .to_owned()
             )
         );
-        let two = voters(&[1, 2], &[1]);
+        let two_voters = voters(&[1, 2], &[1]);
         assert_eq!(
-            removing(&two, 2),
+            try_remove(&two_voters, 2),
             Err("2 voters, 1 live: quorum needs 2".to_owned())
         );
-        let one = voters(&[1], &[1]);
+        let one_voter = voters(&[1], &[1]);
         assert_eq!(
-            removing(&one, 1),
+            try_remove(&one_voter, 1),
             Err("node 1 is the only voter: a cluster needs at least one".to_owned())
         );
     }
 
     #[test]
     fn a_voter_can_be_removed_if_a_live_majority_remains() {
-        assert_eq!(removing(&voters(&[1, 2, 3], &[1, 2]), 3), Ok(()));
-        assert_eq!(removing(&voters(&[1, 2, 3], &[1, 2, 3]), 3), Ok(()));
-        assert_eq!(removing(&voters(&[1, 2], &[1, 2]), 2), Ok(()));
-        assert_eq!(removing(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 5), Ok(()));
-        assert!(removing(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 3).is_err());
+        assert_eq!(try_remove(&voters(&[1, 2, 3], &[1, 2]), 3), Ok(()));
+        assert_eq!(try_remove(&voters(&[1, 2, 3], &[1, 2, 3]), 3), Ok(()));
+        assert_eq!(try_remove(&voters(&[1, 2], &[1, 2]), 2), Ok(()));
+        assert_eq!(try_remove(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 5), Ok(()));
+        assert!(try_remove(&voters(&[1, 2, 3, 4, 5], &[1, 2, 3]), 3).is_err());
     }
 
     #[test]
     fn learners_do_not_count_toward_the_quorum() {
         let learner = voters(&[1], &[1, 2]);
-        assert_eq!(removing(&learner, 2), Ok(()));
-        assert!(removing(&learner, 1).is_err());
+        assert_eq!(try_remove(&learner, 2), Ok(()));
+        assert!(try_remove(&learner, 1).is_err());
         assert!(!voters(&[1, 2, 3], &[1, 4, 5]).has_quorum());
         assert!(!Voters::default().has_quorum());
     }
 
     #[test]
     fn only_a_live_voter_may_lead() {
-        let three = voters(&[1, 2, 3], &[1, 2, 4]);
-        let lead = |cluster: &Voters, to: Option<u64>| {
+        let three_voters = voters(&[1, 2, 3], &[1, 2, 4]);
+        let transfer = |cluster: &Voters, to: Option<u64>| {
             cluster
-                .may_lead(to.map(NodeId), Some(NodeId(1)))
+                .check_leader_transfer(to.map(NodeId), Some(NodeId(1)))
                 .map_err(|error| error.to_string())
         };
         let refused = |why: &str| Err(why.to_owned());
-        assert_eq!(lead(&three, Some(1)), Ok(()), "it leads");
-        assert_eq!(lead(&three, Some(2)), Ok(()));
-        assert_eq!(lead(&three, None), Ok(()));
         assert_eq!(
-            lead(&three, Some(3)),
+            transfer(&three_voters, Some(1)),
+            Ok(()),
+            "node 1 is already the leader"
+        );
+        assert_eq!(transfer(&three_voters, Some(2)), Ok(()));
+        assert_eq!(transfer(&three_voters, None), Ok(()));
+        assert_eq!(
+            transfer(&three_voters, Some(3)),
             refused("3 voters, 2 live; node 3 is not live: only a live voter can lead")
         );
         assert_eq!(
-            lead(&three, Some(4)),
+            transfer(&three_voters, Some(4)),
             refused("3 voters, 2 live; node 4 does not vote: only a live voter can lead")
         );
-        let one = voters(&[1], &[1, 2]);
+        let one_voter = voters(&[1], &[1, 2]);
         assert_eq!(
-            lead(&one, None),
+            transfer(&one_voter, None),
             refused("1 voter, 1 live: no other node could lead")
         );
-        let lost = voters(&[1, 2, 3], &[1]);
+        let without_quorum = voters(&[1, 2, 3], &[1]);
         assert_eq!(
-            lead(&lost, Some(2)),
+            transfer(&without_quorum, Some(2)),
             refused("3 voters, 1 live: quorum needs 2")
         );
     }
 
     #[test]
     fn promotion_requires_a_live_majority_afterwards() {
-        let one = voters(&[1], &[1]);
-        assert!(one.may_become(&ids(&[1, 2, 3]), "promoting").is_err());
+        let one_voter = voters(&[1], &[1]);
+        assert!(
+            one_voter
+                .check_new_voters(&ids(&[1, 2, 3]), "promoting")
+                .is_err()
+        );
         assert!(
             voters(&[1], &[1, 2])
-                .may_become(&ids(&[1, 2, 3]), "x")
+                .check_new_voters(&ids(&[1, 2, 3]), "x")
                 .is_ok()
         );
     }
@@ -349,20 +365,20 @@ mod tests {
         // Try every set of up to five voters, every live subset, and every voter to remove.
         for voter_mask in 1u32..32 {
             for live in 0u32..32 {
-                let pick = |mask: u32| {
+                let ids_in_mask = |mask: u32| {
                     (0..5)
                         .filter(|n| mask & (1 << n) != 0)
                         .collect::<Vec<u64>>()
                 };
-                let now = voters(&pick(voter_mask), &pick(live));
-                for node in pick(voter_mask) {
+                let cluster = voters(&ids_in_mask(voter_mask), &ids_in_mask(live));
+                for node in ids_in_mask(voter_mask) {
                     let after = voter_mask & !(1 << node);
                     let has_quorum_after = (after & live).count_ones() * 2 > after.count_ones();
                     let had_quorum = (voter_mask & live).count_ones() * 2 > voter_mask.count_ones();
                     assert_eq!(
-                        removing(&now, node).is_ok(),
+                        try_remove(&cluster, node).is_ok(),
                         has_quorum_after && had_quorum,
-                        "{now:?} {node}"
+                        "{cluster:?} {node}"
                     );
                 }
             }

@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 use super::peering::Peering;
 use crate::cluster::identity::replace;
 
-/// Marks the store as unusable until the leader has removed this node from the membership.
-const FILE: &str = "begin-again.json";
+/// The marker file that declares the store unusable until the leader has removed this node from the membership.
+const SCHEDULED_FILE: &str = "begin-again.json";
 
-/// Replaces [`FILE`] until the node has received the log again.
-const CATCHING_UP: &str = "catching-up.json";
+/// The marker file that replaces [`SCHEDULED_FILE`] until the node has received the log again.
+const CATCHING_UP_FILE: &str = "catching-up.json";
 
-/// The directory with the log and the rows.
-const STORE: &str = "store";
+/// The directory that holds the Raft log and the replicated state.
+const STORE_DIR: &str = "store";
 
 /// The name prefix of a store that was set aside. Only the latest is kept, because the cluster has
 /// the data.
@@ -40,7 +40,7 @@ const ROUNDS_PER_WARNING: u32 = 40;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct RebuildMarker {
-    /// The wall time in the name of the directory for the old data.
+    /// The wall-clock time at which the rebuild was scheduled. It becomes part of the name of the old store.
     noted_ms: u64,
 }
 
@@ -51,7 +51,7 @@ struct RebuildMarker {
 pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
     let marker = RebuildMarker { noted_ms: wall_ms };
     let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
-    replace(&data_dir.join(FILE), &bytes)
+    replace(&data_dir.join(SCHEDULED_FILE), &bytes)
 }
 
 /// Sets the store aside if a rebuild is scheduled, and returns its new path. Call this before
@@ -60,7 +60,7 @@ pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
 /// # Errors
 /// Fails if the directory cannot be changed or the marker file is damaged.
 pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
-    let bytes = match std::fs::read(data_dir.join(FILE)) {
+    let bytes = match std::fs::read(data_dir.join(SCHEDULED_FILE)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
@@ -71,31 +71,31 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
     }
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
     let name = format!("{ASIDE_PREFIX}{}", marker.noted_ms);
-    let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
+    let (from, to) = (data_dir.join(STORE_DIR), data_dir.join(&name));
     // If the target exists, the store was moved before a crash. The current one is new and has
     // acknowledged nothing.
     if !to.try_exists()? && from.try_exists()? {
         std::fs::rename(from, &to)?;
     }
-    remove_older(data_dir, &name)?;
+    remove_older_stores(data_dir, &name)?;
     std::fs::File::open(data_dir)?.sync_all()?;
     Ok(Some(to))
 }
 
-fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
+fn remove_older_stores(data_dir: &Path, name_to_keep: &str) -> io::Result<()> {
     for entry in std::fs::read_dir(data_dir)? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if name.starts_with(ASIDE_PREFIX) && name != kept {
+        if name.starts_with(ASIDE_PREFIX) && name != name_to_keep {
             std::fs::remove_dir_all(entry.path())?;
         }
     }
     Ok(())
 }
 
-/// Asks the members until the leader has removed this node from the membership, then renames the
-/// marker file. `report` receives the reason for each failed round.
+/// Repeatedly asks the other members to remove this node from the membership until the leader has done so, then renames
+/// the marker file. `report` receives the reason for each failed round.
 ///
 /// # Errors
 /// Fails if the marker file cannot be renamed.
@@ -128,7 +128,10 @@ pub async fn leave_membership(
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let data_dir = peering.data_dir();
-    std::fs::rename(data_dir.join(FILE), data_dir.join(CATCHING_UP))?;
+    std::fs::rename(
+        data_dir.join(SCHEDULED_FILE),
+        data_dir.join(CATCHING_UP_FILE),
+    )?;
     std::fs::File::open(data_dir)?.sync_all()
 }
 
@@ -136,7 +139,7 @@ pub async fn leave_membership(
 /// cannot be checked.
 pub fn is_unfinished(data_dir: &Path) -> bool {
     let exists = |name| data_dir.join(name).try_exists().unwrap_or(true);
-    exists(FILE) || exists(CATCHING_UP)
+    exists(SCHEDULED_FILE) || exists(CATCHING_UP_FILE)
 }
 
 /// Ends the rebuild of a node that has caught up.
@@ -144,7 +147,7 @@ pub fn is_unfinished(data_dir: &Path) -> bool {
 /// # Errors
 /// Fails if the marker file cannot be removed.
 pub fn finish(data_dir: &Path) -> io::Result<()> {
-    std::fs::remove_file(data_dir.join(CATCHING_UP))?;
+    std::fs::remove_file(data_dir.join(CATCHING_UP_FILE))?;
     std::fs::File::open(data_dir)?.sync_all()
 }
 
@@ -173,9 +176,9 @@ pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Re
 mod tests {
     use super::*;
 
-    fn store(dir: &Path, text: &str) {
-        std::fs::create_dir(dir.join(STORE)).unwrap();
-        std::fs::write(dir.join(STORE).join("rows"), text).unwrap();
+    fn create_store(dir: &Path, text: &str) {
+        std::fs::create_dir(dir.join(STORE_DIR)).unwrap();
+        std::fs::write(dir.join(STORE_DIR).join("rows"), text).unwrap();
         std::fs::write(dir.join("format"), "ampora-data 1\n").unwrap();
     }
 
@@ -183,17 +186,17 @@ mod tests {
     fn a_store_is_set_aside_once_and_the_fresh_one_stays() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        store(dir, "old");
+        create_store(dir, "old");
         assert_eq!(set_aside(dir).unwrap(), None, "no rebuild is scheduled");
         schedule(dir, 5).unwrap();
         let aside = set_aside(dir).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
-        assert!(!dir.join(STORE).try_exists().unwrap());
+        assert!(!dir.join(STORE_DIR).try_exists().unwrap());
         // Simulate a crash while the node waits for the leader.
-        store(dir, "fresh");
+        create_store(dir, "fresh");
         assert_eq!(set_aside(dir).unwrap(), Some(aside));
         assert_eq!(
-            std::fs::read(dir.join(STORE).join("rows")).unwrap(),
+            std::fs::read(dir.join(STORE_DIR).join("rows")).unwrap(),
             b"fresh"
         );
     }
@@ -203,7 +206,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         for noted_ms in [5, 6] {
-            store(dir, "old");
+            create_store(dir, "old");
             schedule(dir, noted_ms).unwrap();
             set_aside(dir).unwrap();
         }

@@ -16,12 +16,13 @@ use crate::cluster::identity::NodeIdentity;
 use crate::cluster::peer::{PeerAnswer, PeerCall, RemovalNotice};
 
 /// The interval between rounds, and the timeout of each call.
-const PERIOD: Duration = Duration::from_secs(2);
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The number of peers contacted per round. The next round continues with the others.
 const PEERS_PER_ROUND: usize = 8;
 
-/// Completes when a member reports that this node was removed, or that the cluster was recovered without it.
+/// Completes when a member reports that this node was removed, or that an operator has recovered the cluster without
+/// this node.
 pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
     tokio::select! {
         () = wait_for_notice(peering, consensus, identity) => {}
@@ -30,7 +31,7 @@ pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity
 }
 
 async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
-    let mut tick = tokio::time::interval(PERIOD);
+    let mut tick = tokio::time::interval(ROUND_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut round = 0;
     loop {
@@ -50,14 +51,15 @@ async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: Nod
         round = (round + 1) % others.len().max(1);
         let call = PeerCall::Hello(hello_request(cluster));
         let responses =
-            join_all(selected.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
+            join_all(selected.map(|node| peering.peers.request(*node, &call, ROUND_INTERVAL)))
+                .await;
         let expected = RemovalNotice {
             cluster_id: cluster,
             node: identity.node,
         };
-        let is_own =
+        let is_expected_notice =
             |response| matches!(response, Ok(PeerAnswer::Removed(removed)) if removed == expected);
-        if responses.into_iter().any(is_own) {
+        if responses.into_iter().any(is_expected_notice) {
             tracing::error!(
                 node = identity.node.0,
                 "this node was removed from cluster {cluster:032x} while it was away"

@@ -19,7 +19,7 @@ use crate::cluster::peer::{KeyHash, MemberAddress, announce_address};
 use crate::config::{Config, JoinBy};
 
 /// The interval between rounds, and the timeout of each call.
-const PERIOD: Duration = Duration::from_secs(2);
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The number of rounds without a quorum between warnings.
 const ROUNDS_PER_WARNING: u32 = 10;
@@ -46,12 +46,13 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
 /// A node's address book and the calls that update it. The simulator has its own implementation.
 pub trait Directory {
     /// Returns the last known address of each member.
-    fn known(&self) -> BTreeMap<NodeId, Arc<str>>;
+    fn known_addresses(&self) -> BTreeMap<NodeId, Arc<str>>;
 
     /// Returns the address of this node, or `None` while its peer listener is closed.
     fn own_address(&self, node: NodeId) -> impl Future<Output = Option<Arc<str>>> + Send;
 
-    /// Tells a contact that `node` listens at `own`. Returns the changed addresses that the contact knows.
+    /// Announces to a contact that `node` listens at the address `own`. Returns the address changes that the contact
+    /// has recorded.
     fn announce(
         &self,
         node: NodeId,
@@ -73,12 +74,12 @@ pub enum Contact {
 }
 
 impl Directory for Arc<Peering> {
-    fn known(&self) -> BTreeMap<NodeId, Arc<str>> {
+    fn known_addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
         self.addresses()
     }
 
     async fn own_address(&self, node: NodeId) -> Option<Arc<str>> {
-        self.own(node).await.map(|own| own.address)
+        self.own_peer(node).await.map(|own| own.address)
     }
 
     async fn announce(
@@ -88,12 +89,16 @@ impl Directory for Arc<Peering> {
         to: Contact,
     ) -> io::Result<Vec<MemberAddress>> {
         match to {
-            Contact::Member(other) => self.peers.announce_address(other, own, PERIOD).await,
+            Contact::Member(other) => {
+                self.peers
+                    .announce_address(other, own, ROUND_INTERVAL)
+                    .await
+            }
             Contact::Address(address) => {
                 let mut keys = self.keys();
                 keys.remove(&node);
                 let keys: Vec<KeyHash> = keys.into_values().collect();
-                announce_address(&address, &keys, &self.key, own, PERIOD).await
+                announce_address(&address, &keys, &self.key, own, ROUND_INTERVAL).await
             }
         }
     }
@@ -112,7 +117,7 @@ pub async fn discover_peers(
     node: NodeId,
     join_addresses: Vec<Arc<str>>,
 ) {
-    let mut tick = tokio::time::interval(PERIOD);
+    let mut tick = tokio::time::interval(ROUND_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut rounds = 0_u32;
     loop {
@@ -125,14 +130,14 @@ pub async fn discover_peers(
         let Some(own) = directory.own_address(node).await else {
             continue;
         };
-        for member in announce(&directory, node, &own, &join_addresses).await {
+        for member in announce_to_all(&directory, node, &own, &join_addresses).await {
             if member.node != node {
                 directory.record(member).await;
             }
         }
         rounds += 1;
         if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
-            let others = directory.known();
+            let others = directory.known_addresses();
             let others = others.iter().filter(|(other, _)| **other != node);
             let others: Vec<_> = others.map(|(_, address)| &**address).collect();
             tracing::warn!(
@@ -147,17 +152,21 @@ pub async fn discover_peers(
 /// Copies peer addresses from the fleet into the address book. Runs until the future is dropped.
 ///
 /// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum,
-/// but cannot finish starting without calling the leader, and [`Peering::drive`] only runs after that.
+/// but cannot finish starting without calling the leader, and [`Peering::drive`] only runs once startup has finished.
 pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
-    let mut seen = peering.addresses();
+    let mut last_addresses = peering.addresses();
     loop {
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(ROUND_INTERVAL).await;
         if !consensus.status().quorum {
             continue;
         }
         let peers: Vec<_> = consensus.view().fleet.peers().cloned().collect();
         for peer in peers.iter().filter(|peer| peer.id != node) {
-            if seen.insert(peer.id, peer.address.clone()).as_ref() != Some(&peer.address) {
+            if last_addresses
+                .insert(peer.id, peer.address.clone())
+                .as_ref()
+                != Some(&peer.address)
+            {
                 peering
                     .clone()
                     .update_address(peer.id, peer.key, peer.address.clone())
@@ -168,13 +177,16 @@ pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node:
 }
 
 /// Announces this node's address and returns the addresses that peers report.
-async fn announce(
+async fn announce_to_all(
     directory: &impl Directory,
     node: NodeId,
     own: &Arc<str>,
     join_addresses: &[Arc<str>],
 ) -> Vec<MemberAddress> {
-    let members = directory.known().into_keys().filter(|other| *other != node);
+    let members = directory
+        .known_addresses()
+        .into_keys()
+        .filter(|other| *other != node);
     let mut contacts: Vec<Contact> = members.map(Contact::Member).collect();
     if !mutants::is_active(Mutant::JoinAddressIgnored) {
         let join_addresses = join_addresses.iter().filter(|address| *address != own);

@@ -1,5 +1,7 @@
-//! Checks before a member restarts its log: whether another process uses its identity, and whether
-//! it has lost acknowledged entries. Both happen when disks are copied or restored.
+//! Checks that a restarting member can safely resume with its Raft log.
+//!
+//! It cannot if another process uses its identity, or if it has lost entries that it had acknowledged. Both happen when
+//! disks are copied or restored.
 
 use std::io;
 use std::sync::Arc;
@@ -33,14 +35,14 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for probing this node's own address for a duplicate process.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// The interval between checks of this node's lease when that probe is inconclusive.
-const LEASE_PAUSE: Duration = Duration::from_millis(500);
+/// The interval between checks of this node's lease when the probe for a duplicate process is inconclusive.
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The number of such checks, enough to outlast a lease that is not renewed.
+/// The number of lease checks, enough to outlast a lease that is not renewed.
 const LEASE_CHECKS: u32 = 40;
 
-/// The number of renewals that prove a duplicate process. One may have been in flight when this
-/// node was killed.
+/// The number of lease renewals that prove that a duplicate process exists. A single renewal is not enough, because it
+/// may have been in flight when this node was killed.
 const RENEWALS_MIN: u32 = 2;
 
 /// The result of the restart checks.
@@ -55,7 +57,7 @@ pub enum RestartCheck {
         /// The last index that it is known to have acknowledged.
         confirmed_index: u64,
     },
-    /// Another process runs with its identity: the directory is a copy.
+    /// Another process runs with this node's identity, so the data directory is a copy.
     Copied {
         /// The peer address of that process.
         address: Arc<str>,
@@ -101,7 +103,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     if others.is_empty() {
         return RestartCheck::Resume;
     }
-    let began_ms = clock.boot_ms();
+    let start_ms = clock.boot_ms();
     let mut is_only_process = mutants::is_active(Mutant::CopyAccepted);
     loop {
         let states = query_members(network, others).await;
@@ -112,7 +114,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
             }
             is_only_process = state.is_live;
         }
-        let waited = Duration::from_millis(clock.boot_ms().saturating_sub(began_ms));
+        let waited = Duration::from_millis(clock.boot_ms().saturating_sub(start_ms));
         if let Some(decision) = decide(last_index, &states, waited) {
             let lost = states
                 .iter()
@@ -129,7 +131,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     }
 }
 
-/// Decides from the members' responses, or returns `None` to ask again.
+/// Derives the result from the members' responses. Returns `None` if the members must be asked again.
 fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<RestartCheck> {
     if states.is_empty() {
         return (waited >= FIRST_RESPONSE_TIMEOUT).then_some(RestartCheck::Resume);
@@ -169,7 +171,9 @@ async fn find_duplicate<F: Future<Output = io::Result<()>>>(
     let is_running = match probe(address.clone()).await {
         Ok(()) => true,
         // The machine may be down or behind a firewall.
-        Err(error) if is_inconclusive(&error) => state.is_live && is_renewed(network, others).await,
+        Err(error) if is_inconclusive(&error) => {
+            state.is_live && is_lease_being_renewed(network, others).await
+        }
         Err(_) => false,
     };
     is_running.then_some(address)
@@ -185,7 +189,7 @@ fn is_inconclusive(error: &io::Error) -> bool {
 }
 
 /// Returns whether another process renews the lease of this node.
-async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
+async fn is_lease_being_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS {
         let states = query_members(network, others).await;
@@ -203,7 +207,7 @@ async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
             return true;
         }
         ends_ms = Some(state.lease_ends_ms);
-        tokio::time::sleep(LEASE_PAUSE).await;
+        tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
     }
     false
 }
@@ -224,16 +228,16 @@ mod tests {
 
     #[test]
     fn a_member_with_a_complete_log_resumes_immediately() {
-        let resumes = Some(RestartCheck::Resume);
+        let resume = Some(RestartCheck::Resume);
         assert_eq!(
             decide(7, &[state(7, true), state(5, true)], NO_WAIT),
-            resumes
+            resume
         );
-        assert_eq!(decide(9, &[state(7, false)], NO_WAIT), resumes);
+        assert_eq!(decide(9, &[state(7, false)], NO_WAIT), resume);
         assert_eq!(
             decide(0, &[state(0, true)], NO_WAIT),
-            resumes,
-            "it has just joined"
+            resume,
+            "a node that has just joined should resume"
         );
     }
 
@@ -248,8 +252,8 @@ mod tests {
             Some(lost)
         );
         assert_eq!(decide(6, &[state(7, false)], FIRST_RESPONSE_TIMEOUT), None);
-        let resumes = Some(RestartCheck::Resume);
-        assert_eq!(decide(6, &[state(7, false)], LEADER_TIMEOUT), resumes);
+        let resume = Some(RestartCheck::Resume);
+        assert_eq!(decide(6, &[state(7, false)], LEADER_TIMEOUT), resume);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Forms a cluster from `cluster.seeds` and `cluster.secret`, without an operator.
 //!
-//! A node with an empty data directory asks the other seeds and joins the cluster that they belong to. The first seed
-//! founds a cluster only if all others answer that they are empty too, because a silent seed may hold the fleet.
+//! Seeds are the nodes listed in `cluster.seeds`. A seed with an empty data directory queries the other seeds and joins
+//! the cluster that they belong to. The first seed founds a cluster only if all others answer that they are empty too,
+//! because a seed that does not respond may hold an existing cluster's data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::clock::SystemClock;
 use crate::entropy;
 
 /// The pause between two rounds of requests to the other seeds.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time limit for a seed to report its state.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ const TOKEN_TTL_MS: u64 = 60_000;
 enum SeedState {
     /// Its data directory is empty.
     Empty,
-    /// It belongs to the cluster with this lineage.
+    /// It belongs to the cluster with this ID.
     Member(u128),
     /// It may hold data. The text explains why its state is unknown.
     Unknown(String),
@@ -55,15 +56,15 @@ impl From<Hello> for SeedState {
 /// The next step of an empty node.
 #[derive(Debug, PartialEq, Eq)]
 enum Step<'a> {
-    /// Found a new cluster.
-    Found,
+    /// Create a new cluster.
+    FoundCluster,
     /// Join at one of these addresses.
     Join(Vec<&'a str>),
     /// Ask again later, for this reason.
     Wait(String),
 }
 
-fn next_step<'a>(is_first: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
+fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
     let (mut members, mut clusters, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     for (address, state) in others {
         match state {
@@ -78,7 +79,7 @@ fn next_step<'a>(is_first: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
     clusters.dedup();
     match clusters.len() {
         0 if !unknown.is_empty() => Step::Wait(unknown.join("; ")),
-        0 if is_first => Step::Found,
+        0 if is_first_seed => Step::FoundCluster,
         0 => Step::Wait("the first seed has not founded the cluster yet".to_owned()),
         1 => Step::Join(members),
         _ => Step::Wait(format!(
@@ -88,7 +89,8 @@ fn next_step<'a>(is_first: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
     }
 }
 
-/// Joins the cluster of the seeds, or returns `None` if this node must found it. Waits until one of the two is safe.
+/// Joins the cluster of the seeds, or returns `None` if this node must create the cluster. Waits until it is safe to do
+/// either.
 ///
 /// # Errors
 /// Fails if the cluster refuses this node permanently.
@@ -104,13 +106,15 @@ pub(super) async fn find_cluster(
         let others = join_all(others.map(|seed| query_seed(seed, shared))).await;
         let mut reasons = Vec::new();
         match next_step(seeds.first().is_some_and(is_own), &others) {
-            Step::Found => return Ok(None),
+            Step::FoundCluster => return Ok(None),
             Step::Wait(why) => reasons.push(why),
             Step::Join(members) => {
                 let (keys, own) = ([shared.key_hash()], &newcomer.key);
                 for member in members {
-                    let request = join::request(newcomer);
-                    match peer::join(member, &keys, shared, own, request, join::TIMEOUT).await {
+                    let request = join::join_request(newcomer);
+                    match peer::join(member, &keys, shared, own, request, join::MEMBER_TIMEOUT)
+                        .await
+                    {
                         Ok(JoinResponse::Joined(joined)) => return Ok(Some(joined)),
                         Ok(JoinResponse::Refused { code, text }) if &*code != "unavailable" => {
                             return Err(JoinError::Refused { code, text });
@@ -130,7 +134,7 @@ pub(super) async fn find_cluster(
             );
         }
         rounds += 1;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -150,7 +154,8 @@ async fn query_seed<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState)
     (seed, state)
 }
 
-/// Prepares the admission of a node that knows the secret, and returns the hash of a join token for it.
+/// Prepares the admission of a node that has authenticated with `cluster.secret`, and returns the hash of a join token
+/// for it.
 ///
 /// If a member has the same address but a different key, that member has lost its disk. It is removed first, under the
 /// rules of `cluster remove`. Each step can be repeated on any member.
@@ -175,7 +180,7 @@ pub async fn prepare_admission(
             return Err(format!("node {node} has this address and is still live"));
         }
         current
-            .may_lose(node, &format!("replacing node {node}"))
+            .check_removal(node, &format!("replacing node {node}"))
             .map_err(|error| error.to_string())?;
         let role = MemberRole::Learner;
         let before = if current.voters.contains(&node) {
@@ -236,8 +241,8 @@ mod tests {
     #[test]
     fn only_the_first_of_empty_seeds_founds_a_cluster() {
         let empty = [("b", Empty), ("c", Empty)];
-        assert_eq!(next_step(true, &[]), Step::Found);
-        assert_eq!(next_step(true, &empty), Step::Found);
+        assert_eq!(next_step(true, &[]), Step::FoundCluster);
+        assert_eq!(next_step(true, &empty), Step::FoundCluster);
         assert!(matches!(next_step(false, &empty), Step::Wait(_)));
     }
 
@@ -256,13 +261,13 @@ mod tests {
 
     #[test]
     fn a_cluster_is_joined_unless_there_are_two() {
-        let one = [
+        let one_cluster = [
             ("b", Unknown(String::new())),
             ("c", Member(7)),
             ("d", Member(7)),
         ];
-        assert_eq!(next_step(true, &one), Step::Join(vec!["c", "d"]));
-        let two = [("b", Member(7)), ("c", Member(8))];
-        assert!(matches!(next_step(true, &two), Step::Wait(_)));
+        assert_eq!(next_step(true, &one_cluster), Step::Join(vec!["c", "d"]));
+        let two_clusters = [("b", Member(7)), ("c", Member(8))];
+        assert!(matches!(next_step(true, &two_clusters), Step::Wait(_)));
     }
 }

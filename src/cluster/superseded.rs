@@ -1,10 +1,12 @@
 //! Stops members of a cluster that was recovered without them.
 //!
-//! Such members can still form a majority of their old cluster, so having a quorum does not rule out a recovery. The
-//! survivor keeps its key and answers them with a removal notice that names the new cluster.
+//! A recovery creates a new cluster from the log of one member, the survivor. The other members can still form a
+//! majority of their old cluster, so having a quorum does not rule out a recovery. The survivor keeps its key and
+//! answers them with a removal notice that names the new cluster.
 //!
-//! A member asks all peers before it starts. Afterwards it asks the peers that are not live, or all peers while it has
-//! no quorum. It stores the notice, so that it refuses to start even while the survivor is unreachable.
+//! Before it starts, a member asks all peers for such a notice. Afterwards it asks the peers that are not live, or all
+//! peers while it has no quorum. It stores the notice, so that it refuses to start even while the survivor is
+//! unreachable.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,26 +21,26 @@ use super::peer::removal_at;
 use super::peering::Peering;
 
 /// The marker file that keeps a node from starting with this data directory.
-const FILE: &str = "superseded.json";
+const MARKER_FILE: &str = "superseded.json";
 
 /// The interval between rounds, and the timeout of each call.
-const PERIOD: Duration = Duration::from_secs(2);
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The cluster of this node was recovered on another node.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the cluster was recovered without this node (see {FILE}): join with an empty data directory; \
+    "the cluster was recovered without this node (see {MARKER_FILE}): join with an empty data directory; \
      `ampora backup save --offline` can still read this one"
 )]
 pub struct Superseded;
 
 impl Superseded {
-    /// Looks for a stored notice.
+    /// Checks that the data directory contains no stored notice of a recovery.
     ///
     /// # Errors
-    /// Fails if there is one.
+    /// Fails if a notice is stored.
     pub fn check(data_dir: &Path) -> Result<(), Self> {
-        if data_dir.join(FILE).is_file() {
+        if data_dir.join(MARKER_FILE).is_file() {
             Err(Self)
         } else {
             Ok(())
@@ -60,24 +62,25 @@ impl Superseded {
         let mut peers = peering.endpoints();
         peers.retain(|node, _| *node != identity.node && is_selected(*node));
         let calls = peers.into_iter().map(|(node, peer)| async move {
-            let notice = removal_at(&peer, &peering.key, hello_request(cluster), PERIOD).await?;
+            let notice =
+                removal_at(&peer, &peering.key, hello_request(cluster), ROUND_INTERVAL).await?;
             (notice.node == identity.node && notice.cluster_id != cluster)
                 .then_some((node, notice.cluster_id))
         });
-        let Some((survivor, successor)) = join_all(calls).await.into_iter().flatten().next() else {
+        let Some((survivor, new_cluster_id)) = join_all(calls).await.into_iter().flatten().next()
+        else {
             return Ok(());
         };
-        let notice =
-            serde_json::json!({"node_id": survivor.0, "cluster_id": format!("{successor:032x}")});
+        let notice = serde_json::json!({"node_id": survivor.0, "cluster_id": format!("{new_cluster_id:032x}")});
         tracing::error!(
             peer.id = survivor.0,
             "another node has recovered the cluster without this one"
         );
         if let Err(error) = replace(
-            &peering.data_dir().join(FILE),
+            &peering.data_dir().join(MARKER_FILE),
             notice.to_string().as_bytes(),
         ) {
-            tracing::error!(%error, "{FILE} could not be written");
+            tracing::error!(%error, "{MARKER_FILE} could not be written");
         }
         Err(Self)
     }
@@ -85,11 +88,12 @@ impl Superseded {
     /// Completes when a peer reports that it has recovered the cluster.
     pub(super) async fn wait(peering: &Peering, consensus: &Consensus, node: NodeId) {
         loop {
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(ROUND_INTERVAL).await;
             let (view, has_quorum) = (consensus.view(), consensus.status().quorum);
             let cluster = Some(view.fleet.meta().lineage).filter(|lineage| *lineage != 0);
-            let is_lost = |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
-            if Self::ask(peering, NodeIdentity { node, cluster }, is_lost)
+            let should_ask =
+                |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
+            if Self::ask(peering, NodeIdentity { node, cluster }, should_ask)
                 .await
                 .is_err()
             {

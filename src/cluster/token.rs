@@ -1,5 +1,7 @@
-//! The encoding of join tokens: the cluster ID, a secret, and the addresses and keys of members. A
-//! joining node trusts only those keys.
+//! Encodes and decodes join tokens, with which new nodes join a cluster.
+//!
+//! A token contains the cluster ID, a secret, and the addresses and keys of members. A joining node trusts only those
+//! keys.
 
 use std::sync::Arc;
 
@@ -39,11 +41,11 @@ const CHECKSUM_BYTES: usize = 4;
 /// A decoded join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodedJoinToken {
-    /// The lineage of the cluster.
+    /// The ID of the cluster (its lineage).
     pub cluster: u128,
     /// The peer addresses of 1 to 5 members.
     pub addresses: Vec<Arc<str>>,
-    /// SHA-256 of the public keys of the members, 1 to 16.
+    /// The SHA-256 hashes of the public keys of 1 to 16 members.
     pub keys: Vec<[u8; 32]>,
     /// The secret. The fleet stores only the hash of the public key derived from it.
     pub secret: Secret<[u8; 32]>,

@@ -6,15 +6,15 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::time::Clock;
 use tokio_util::sync::CancellationToken;
 
-use super::quorum::no_leader;
+use super::quorum::explain_no_leader;
 use crate::clock::SystemClock;
 use crate::cluster::peer::Peers;
 
 /// The interval between checks.
-const PERIOD: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A loss is logged after this time, which is longer than an election.
-const LOGGED_AFTER: Duration = Duration::from_secs(5);
+const LOG_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// An event to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,7 @@ struct QuorumLoss {
 }
 
 impl QuorumLoss {
+    /// Records whether there is a quorum now, and returns the event to log, if any.
     fn observe(&mut self, has_quorum: bool, now_ms: u64) -> Option<QuorumEvent> {
         let since_ms = match self.since_ms {
             None if has_quorum => return None,
@@ -44,7 +45,7 @@ impl QuorumLoss {
             return before.is_logged.then_some(QuorumEvent::Restored(duration));
         }
         self.since_ms = Some(since_ms);
-        if self.is_logged || duration < LOGGED_AFTER {
+        if self.is_logged || duration < LOG_THRESHOLD {
             return None;
         }
         self.is_logged = true;
@@ -54,7 +55,7 @@ impl QuorumLoss {
 
 /// Logs each loss and recovery of the quorum until `stop` is cancelled.
 pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(PERIOD);
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut loss = QuorumLoss::default();
     loop {
@@ -66,7 +67,7 @@ pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: Cancellation
         match loss.observe(status.quorum, SystemClock.boot_ms()) {
             Some(QuorumEvent::Lost) => tracing::warn!(
                 "the cluster accepts no changes: {}; agents that are connected stay connected",
-                no_leader(&status, &peers.unreachable())
+                explain_no_leader(&status, &peers.unreachable())
             ),
             Some(QuorumEvent::Restored(lasted)) => tracing::info!(
                 "the cluster accepts changes again after {} s",
@@ -87,12 +88,15 @@ mod tests {
         assert_eq!(loss.observe(true, 0), None);
         assert_eq!(loss.observe(false, 1_000), None);
         assert_eq!(loss.observe(true, 3_000), None);
-        let lines: Vec<_> = (4..60)
+        let events: Vec<_> = (4..60)
             .filter_map(|second| loss.observe(false, second * 1_000))
             .collect();
-        assert_eq!(lines, [QuorumEvent::Lost]);
-        let back = loss.observe(true, 64_000);
-        assert_eq!(back, Some(QuorumEvent::Restored(Duration::from_secs(60))));
+        assert_eq!(events, [QuorumEvent::Lost]);
+        let restored = loss.observe(true, 64_000);
+        assert_eq!(
+            restored,
+            Some(QuorumEvent::Restored(Duration::from_secs(60)))
+        );
         assert_eq!(loss.observe(true, 65_000), None);
     }
 }

@@ -1,5 +1,7 @@
-//! Checks a configuration after merging its files as a collector receives them: in name order with
-//! the unnamed file last, each overriding the previous ones.
+//! Checks an OpenTelemetry Collector configuration for errors and risky settings.
+//!
+//! The files are first merged as a collector merges them: in name order with the unnamed file last, each overriding the
+//! previous ones.
 //!
 //! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
 //! supply components. A finding is an error only if a collector would reject the configuration.
@@ -56,7 +58,7 @@ pub struct Finding {
     /// A one-sentence description.
     pub message: String,
     /// The location in the source files.
-    pub place: SourceRange,
+    pub location: SourceRange,
     /// The setting, as collectors write it: `service::pipelines::traces`.
     pub path: String,
 }
@@ -98,7 +100,7 @@ pub struct CheckReport {
     pub needs: Vec<Component>,
 }
 
-/// Checks a configuration. `is_secret` decides from a setting's name and value if it is a secret.
+/// Checks a configuration. `is_secret` decides from a setting's name and value whether the value is a secret.
 #[must_use]
 pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> CheckReport {
     let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
@@ -106,20 +108,25 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     let mut report = CheckReport::default();
     let mut merged: Option<YamlNode> = None;
     let mut is_complete = true;
-    for (at, file) in sorted_files {
+    for (file_index, file) in sorted_files {
         let text = match yaml::read(file.body) {
-            Ok(read) => {
-                if read.has_more_documents {
-                    report.findings.push(ignored_document(at));
+            Ok(summary) => {
+                if summary.has_more_documents {
+                    report.findings.push(ignored_document_finding(file_index));
                 }
                 std::str::from_utf8(file.body).ok()
             }
             Err(error) => {
-                report.findings.push(unreadable(at, error));
+                report
+                    .findings
+                    .push(invalid_yaml_finding(file_index, error));
                 None
             }
         };
-        match (text.and_then(|text| tree::read(text, at)), &mut merged) {
+        match (
+            text.and_then(|text| tree::read(text, file_index)),
+            &mut merged,
+        ) {
             (Some(root), Some(merged)) => merged.merge(root),
             (Some(root), None) => merged = Some(root),
             // An empty file adds nothing.
@@ -136,7 +143,7 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     findings.sort_by_key(|finding| {
         let SourceRange {
             file, line, column, ..
-        } = finding.place;
+        } = finding.location;
         (finding.severity, file, line, column)
     });
     findings.truncate(FINDINGS_MAX);
@@ -160,7 +167,7 @@ pub fn undefined_variables<'a>(
                 severity: Severity::Warning,
                 rule: "undefined_variable",
                 message: format!("group {group} has no variable {name:?}"),
-                place: SourceRange {
+                location: SourceRange {
                     file,
                     line,
                     column,
@@ -173,7 +180,7 @@ pub fn undefined_variables<'a>(
     })
 }
 
-fn unreadable(file: usize, error: SyntaxError) -> Finding {
+fn invalid_yaml_finding(file: usize, error: SyntaxError) -> Finding {
     let SyntaxError {
         line,
         column,
@@ -183,7 +190,7 @@ fn unreadable(file: usize, error: SyntaxError) -> Finding {
         severity: Severity::Error,
         rule: "invalid_yaml",
         message,
-        place: SourceRange {
+        location: SourceRange {
             file,
             line,
             column,
@@ -194,12 +201,12 @@ fn unreadable(file: usize, error: SyntaxError) -> Finding {
     }
 }
 
-fn ignored_document(file: usize) -> Finding {
+fn ignored_document_finding(file: usize) -> Finding {
     Finding {
         severity: Severity::Warning,
         rule: "ignored_document",
         message: "collectors read the first document only and ignore the rest".to_owned(),
-        place: SourceRange {
+        location: SourceRange {
             file,
             line: 1,
             column: 1,
@@ -210,7 +217,8 @@ fn ignored_document(file: usize) -> Finding {
     }
 }
 
-/// Returns the types of all defined components. Collectors reject unknown types even if unused.
+/// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the
+/// component.
 fn required_components(root: &YamlNode) -> Vec<Component> {
     let mut needs = Vec::new();
     for kind in ComponentKind::ALL {
@@ -232,7 +240,7 @@ fn required_components(root: &YamlNode) -> Vec<Component> {
 mod tests {
     use super::*;
 
-    fn of(files: &[(&str, &str)]) -> CheckReport {
+    fn check_files(files: &[(&str, &str)]) -> CheckReport {
         let files: Vec<_> = files
             .iter()
             .map(|(name, text)| SourceFile {
@@ -254,7 +262,7 @@ service:
         let parts = "receivers: {otlp: }\nexporters: {debug: , file: }\n";
         let last =
             "exporters: {file: {path: x}}\nservice: {extensions: [a]}\nextensions: {a: , b: }\n";
-        let report = of(&[
+        let report = check_files(&[
             ("", last),
             ("b.yaml", PIPELINES),
             ("a.yaml", parts),
@@ -264,17 +272,17 @@ service:
         assert_eq!(report.pipelines[0].signal(), "logs");
         let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
         assert_eq!(rules, ["unused_component"], "{:?}", report.findings);
-        assert_eq!(report.findings[0].place.file, 2);
+        assert_eq!(report.findings[0].location.file, 2);
     }
 
     #[test]
     fn invalid_file_is_an_error_and_skips_other_checks() {
-        let report = of(&[("a", PIPELINES), ("b", "receivers: [\n")]);
+        let report = check_files(&[("a", PIPELINES), ("b", "receivers: [\n")]);
         let [finding] = &report.findings[..] else {
             panic!("{report:?}");
         };
         assert_eq!(
-            (finding.severity, finding.rule, finding.place.file),
+            (finding.severity, finding.rule, finding.location.file),
             (Severity::Error, "invalid_yaml", 1)
         );
         assert!(report.pipelines.is_empty());
@@ -284,7 +292,7 @@ service:
     fn each_defined_component_type_is_listed_once() {
         let text =
             "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
-        let needs = of(&[("", text)]).needs;
+        let needs = check_files(&[("", text)]).needs;
         let names: Vec<_> = needs
             .iter()
             .map(|component| (component.kind.name(), &*component.name))

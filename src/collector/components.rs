@@ -73,7 +73,8 @@ impl Component {
         })
     }
 
-    /// Returns whether a report lists components of this kind, but not this type.
+    /// Returns whether the agent lacks this component type. Returns `false` if `reported`, the agent's list of
+    /// available components, has no entries of this kind.
     #[must_use]
     pub fn is_missing(&self, reported: &Value) -> bool {
         let section = &reported[self.kind.section()]["components"];
@@ -85,15 +86,16 @@ impl Component {
     }
 }
 
-/// Normalizes a type name for comparison. Collectors are renaming components to snake case and keep
-/// the old names as unreported aliases: `otlphttp` is `otlp_http`, and the exporter `otlp` is
-/// `otlp_grpc`.
+/// Normalizes a type name for comparison.
+///
+/// Collectors are renaming components to snake case and keep the old names as aliases, which they do not report:
+/// `otlphttp` is `otlp_http`, and the exporter `otlp` is `otlp_grpc`.
 pub(super) fn normalized(name: &str) -> String {
-    let plain = name.replace('_', "").to_ascii_lowercase();
-    if plain == "otlpgrpc" {
+    let compact = name.replace('_', "").to_ascii_lowercase();
+    if compact == "otlpgrpc" {
         return "otlp".to_owned();
     }
-    plain
+    compact
 }
 
 #[cfg(test)]
@@ -113,8 +115,11 @@ mod tests {
             component.is_missing(&reported)
         };
         assert!(is_missing(ComponentKind::Exporter, "kafka/2"));
-        for known in ["otlp", "otlp/x", "otlphttp", "otlp_http", "k8sattributes"] {
-            assert!(!is_missing(ComponentKind::Exporter, known), "{known}");
+        for available in ["otlp", "otlp/x", "otlphttp", "otlp_http", "k8sattributes"] {
+            assert!(
+                !is_missing(ComponentKind::Exporter, available),
+                "{available}"
+            );
         }
         assert!(
             !is_missing(ComponentKind::Receiver, "otlp"),

@@ -9,7 +9,7 @@ mod tree;
 pub mod variables;
 pub mod yaml;
 
-/// Infers a content type from a file extension. A name without one is assumed to be YAML.
+/// Infers a content type from a file extension. A file without an extension is assumed to be YAML.
 #[must_use]
 pub fn content_type(name: &str, is_text: bool) -> &'static str {
     let name = name.rsplit('/').next().unwrap_or(name);

@@ -7,7 +7,7 @@ use super::check::{CheckReport, FINDINGS_MAX, Finding, Pipeline, Severity};
 use super::components::ComponentKind;
 use super::tree::{YamlNode, YamlValue};
 
-/// The extension that a supervisor defines itself.
+/// The extension that a supervisor adds to every configuration, so that it may be used without a definition.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
 /// Maximum length of a pipeline name in a finding. Many findings can repeat the name.
@@ -24,24 +24,24 @@ struct ComponentIds<'a> {
 
 impl<'a> ComponentIds<'a> {
     /// Returns the IDs that a section such as `receivers` defines; none if it is missing or empty.
-    fn defined(root: &'a YamlNode, section: &str) -> Self {
+    fn from_section(root: &'a YamlNode, section: &str) -> Self {
         let node = root.get(section);
         let keys = node.map(YamlNode::entries).unwrap_or_default();
         let is_map =
             node.is_none_or(|node| node.is_null() || matches!(node.value, YamlValue::Map(_)));
-        let mut names = Self::of(keys.iter().map(|(name, _)| name));
+        let mut names = Self::from_nodes(keys.iter().map(|(name, _)| name));
         names.is_complete &= is_map && root.get("<<").is_none();
         names
     }
 
     /// Returns the IDs in a list, such as the receivers of a pipeline.
-    fn listed(parent: &'a YamlNode, field: &str) -> Self {
+    fn from_list(parent: &'a YamlNode, field: &str) -> Self {
         let list = parent.get(field).filter(|list| !list.is_null());
         let is_map = parent.is_null() || matches!(parent.value, YamlValue::Map(_));
         let is_merged = parent.get("<<").is_some() || !is_map;
         let mut names = match list.map(|list| &list.value) {
-            None => Self::of([].iter()),
-            Some(YamlValue::List(items)) => Self::of(items.iter()),
+            None => Self::from_nodes([].iter()),
+            Some(YamlValue::List(items)) => Self::from_nodes(items.iter()),
             Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => Self {
                 nodes: Vec::new(),
                 ids: BTreeSet::new(),
@@ -52,7 +52,7 @@ impl<'a> ComponentIds<'a> {
         names
     }
 
-    fn of(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
+    fn from_nodes(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
         let mut names = Self {
             nodes: Vec::new(),
             ids: BTreeSet::new(),
@@ -62,7 +62,7 @@ impl<'a> ComponentIds<'a> {
             let is_name = |text: &str| text != "<<" && !text.contains('$');
             if node.text().is_some_and(is_name) {
                 names.nodes.push(node);
-                names.ids.insert(normalized(node));
+                names.ids.insert(normalized_id(node));
             } else {
                 names.is_complete = false;
             }
@@ -70,12 +70,12 @@ impl<'a> ComponentIds<'a> {
         names
     }
 
-    fn has(&self, id: &str) -> bool {
+    fn contains(&self, id: &str) -> bool {
         self.ids.contains(id)
     }
 
-    fn texts(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| normalized(node)).collect()
+    fn to_strings(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| normalized_id(node)).collect()
     }
 }
 
@@ -87,7 +87,7 @@ fn normalize_id(id: &str) -> String {
     }
 }
 
-fn normalized(node: &YamlNode) -> String {
+fn normalized_id(node: &YamlNode) -> String {
     normalize_id(node.text().unwrap_or_default())
 }
 
@@ -107,7 +107,7 @@ impl PipelineIds<'_> {
     fn path(&self) -> String {
         format!(
             "service::pipelines::{:.NAME_CHARS_MAX$}",
-            normalized(self.name)
+            normalized_id(self.name)
         )
     }
 }
@@ -118,19 +118,19 @@ fn pipeline_ids(pipelines: Option<&YamlNode>) -> Vec<PipelineIds<'_>> {
         .iter()
         .map(|(name, pipeline)| PipelineIds {
             name,
-            receivers: ComponentIds::listed(pipeline, "receivers"),
-            processors: ComponentIds::listed(pipeline, "processors"),
-            exporters: ComponentIds::listed(pipeline, "exporters"),
+            receivers: ComponentIds::from_list(pipeline, "receivers"),
+            processors: ComponentIds::from_list(pipeline, "processors"),
+            exporters: ComponentIds::from_list(pipeline, "exporters"),
         })
         .collect()
 }
 
-/// Checks the pipelines of a configuration and describes them.
+/// Checks the pipelines of a configuration, and adds their structure and the findings to `report`.
 pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
     if has_unresolved_keys(root) {
         return;
     }
-    let defined = ComponentKind::ALL.map(|kind| ComponentIds::defined(root, kind.section()));
+    let defined = ComponentKind::ALL.map(|kind| ComponentIds::from_section(root, kind.section()));
     let [_, _, _, connectors, extensions] = &defined;
     let service = root.get("service");
     let pipelines = service.and_then(|service| service.get("pipelines"));
@@ -139,7 +139,7 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         .any(|kind| root.get(kind.section()).is_some());
     if is_collector && has_no_pipelines(root) {
         let message = "there are no pipelines: collectors that run this do nothing".to_owned();
-        let mut found = finding(
+        let mut finding = new_finding(
             Severity::Warning,
             "no_pipelines",
             message,
@@ -147,8 +147,9 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
             String::new(),
         );
         // The finding concerns the whole file, so its range is empty.
-        (found.place.end_line, found.place.end_column) = (found.place.line, found.place.column);
-        report.findings.push(found);
+        (finding.location.end_line, finding.location.end_column) =
+            (finding.location.line, finding.location.column);
+        report.findings.push(finding);
         return;
     }
     let lists = pipeline_ids(pipelines);
@@ -156,11 +157,11 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
     for pipeline in &lists {
         check_pipeline(pipeline, &defined, findings);
     }
-    let started = service.map(|service| ComponentIds::listed(service, "extensions"));
-    if let Some(started) = &started {
+    let enabled = service.map(|service| ComponentIds::from_list(service, "extensions"));
+    if let Some(enabled) = &enabled {
         let path = "service::extensions".to_owned();
         check_undefined(
-            started,
+            enabled,
             &[extensions],
             ("service", ComponentKind::Extension, path),
             findings,
@@ -170,17 +171,19 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         && pipelines.is_some_and(|pipelines| matches!(pipelines.value, YamlValue::Map(_)));
     if is_complete {
         check_connectors(connectors, &lists, findings);
-        check_unused(&defined, &lists, started.as_ref(), findings);
+        check_unused(&defined, &lists, enabled.as_ref(), findings);
     }
-    report.connectors = connectors.texts();
-    report.extensions = started.map(|started| started.texts()).unwrap_or_default();
+    report.connectors = connectors.to_strings();
+    report.extensions = enabled
+        .map(|enabled| enabled.to_strings())
+        .unwrap_or_default();
     report.pipelines = lists
         .iter()
         .map(|pipeline| Pipeline {
-            name: normalized(pipeline.name),
-            receivers: pipeline.receivers.texts(),
-            processors: pipeline.processors.texts(),
-            exporters: pipeline.exporters.texts(),
+            name: normalized_id(pipeline.name),
+            receivers: pipeline.receivers.to_strings(),
+            processors: pipeline.processors.to_strings(),
+            exporters: pipeline.exporters.to_strings(),
         })
         .collect();
 }
@@ -215,7 +218,7 @@ fn check_pipeline(
     findings: &mut Vec<Finding>,
 ) {
     let [receivers, processors, exporters, connectors, _] = defined;
-    let referrer = format!("pipeline {:.NAME_CHARS_MAX$}", normalized(pipeline.name));
+    let referrer = format!("pipeline {:.NAME_CHARS_MAX$}", normalized_id(pipeline.name));
     for (kind, names, defined) in [
         (
             ComponentKind::Receiver,
@@ -240,7 +243,7 @@ fn check_pipeline(
     check_processor_order(pipeline, findings);
 }
 
-fn finding(
+fn new_finding(
     severity: Severity,
     rule: &'static str,
     message: String,
@@ -251,14 +254,14 @@ fn finding(
         severity,
         rule,
         message,
-        place: at.place,
+        location: at.location,
         path,
     }
 }
 
 fn has_no_pipelines(root: &YamlNode) -> bool {
     let is_empty_section = |node: &YamlNode, field: &str| {
-        let names = ComponentIds::defined(node, field);
+        let names = ComponentIds::from_section(node, field);
         names.is_complete && names.nodes.is_empty()
     };
     let service = root.get("service").filter(|service| !service.is_null());
@@ -285,21 +288,21 @@ fn check_undefined(
         if findings.len() == limit {
             return;
         }
-        let id = normalized(node);
+        let id = normalized_id(node);
         let is_implicit = kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION;
-        if is_implicit || defined.iter().any(|defined| defined.has(&id)) {
+        if is_implicit || defined.iter().any(|defined| defined.contains(&id)) {
             continue;
         }
         let kind = kind.name();
         let message = format!("{referrer} names the {kind} {id:?}, which is not defined");
-        let found = finding(
+        let finding = new_finding(
             Severity::Error,
             "undefined_component",
             message,
             node,
             path.clone(),
         );
-        findings.push(found);
+        findings.push(finding);
     }
 }
 
@@ -312,13 +315,13 @@ fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<
         if names.is_complete && names.nodes.is_empty() {
             let message = format!(
                 "pipeline {} has no {}",
-                normalized(pipeline.name),
+                normalized_id(pipeline.name),
                 kind.name()
             );
             let path = format!("{}::{}", pipeline.path(), kind.section());
             let at = pipeline.name;
-            let found = finding(Severity::Error, "incomplete_pipeline", message, at, path);
-            findings.push(found);
+            let finding = new_finding(Severity::Error, "incomplete_pipeline", message, at, path);
+            findings.push(finding);
         }
     }
 }
@@ -327,7 +330,7 @@ fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<
 fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
     let position = |kind: &str| {
         let mut names = pipeline.processors.nodes.iter();
-        names.position(|node| normalized(node).split('/').next() == Some(kind))
+        names.position(|node| normalized_id(node).split('/').next() == Some(kind))
     };
     if let (Some(batch), Some(limiter)) = (position("batch"), position("memory_limiter"))
         && batch < limiter
@@ -336,7 +339,7 @@ fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>
         let path = format!("{}::processors", pipeline.path());
         let at = pipeline.processors.nodes[limiter];
         let message = message.to_owned();
-        findings.push(finding(
+        findings.push(new_finding(
             Severity::Warning,
             "processor_order",
             message,
@@ -355,7 +358,7 @@ fn check_connectors(
     let exported: BTreeSet<_> = lists.iter().flat_map(|list| &list.exporters.ids).collect();
     let received: BTreeSet<_> = lists.iter().flat_map(|list| &list.receivers.ids).collect();
     for connector in &connectors.nodes {
-        let id = normalized(connector);
+        let id = normalized_id(connector);
         let message = match (exported.contains(&id), received.contains(&id)) {
             (true, false) => format!("connector {id:?} is the receiver of no pipeline"),
             (false, true) => format!("connector {id:?} is the exporter of no pipeline"),
@@ -363,7 +366,7 @@ fn check_connectors(
         };
         let path = format!("connectors::{id}");
         let rule = "one_sided_connector";
-        findings.push(finding(Severity::Error, rule, message, connector, path));
+        findings.push(new_finding(Severity::Error, rule, message, connector, path));
     }
 }
 
@@ -371,18 +374,38 @@ fn check_connectors(
 fn check_unused(
     defined: &[ComponentIds<'_>; 5],
     lists: &[PipelineIds<'_>],
-    started: Option<&ComponentIds<'_>>,
+    enabled: Option<&ComponentIds<'_>>,
     findings: &mut Vec<Finding>,
 ) {
+    // Each ID is paired with the index of its kind in `ComponentKind::ALL`: 0 for receivers, 1 for processors and 2 for
+    // exporters.
     let mut used = BTreeSet::new();
     for pipeline in lists {
-        used.extend(pipeline.receivers.texts().into_iter().map(|id| (0, id)));
-        used.extend(pipeline.processors.texts().into_iter().map(|id| (1, id)));
-        used.extend(pipeline.exporters.texts().into_iter().map(|id| (2, id)));
+        used.extend(
+            pipeline
+                .receivers
+                .to_strings()
+                .into_iter()
+                .map(|id| (0, id)),
+        );
+        used.extend(
+            pipeline
+                .processors
+                .to_strings()
+                .into_iter()
+                .map(|id| (1, id)),
+        );
+        used.extend(
+            pipeline
+                .exporters
+                .to_strings()
+                .into_iter()
+                .map(|id| (2, id)),
+        );
     }
     for (kind_index, (kind, names)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
         for node in &names.nodes {
-            let id = normalized(node);
+            let id = normalized_id(node);
             let is_used = match kind {
                 ComponentKind::Receiver | ComponentKind::Processor | ComponentKind::Exporter => {
                     used.contains(&(kind_index, id.clone()))
@@ -393,7 +416,8 @@ fn check_unused(
                 ComponentKind::Extension => {
                     let is_implicit = id == SUPERVISOR_EXTENSION;
                     is_implicit
-                        || started.is_some_and(|started| !started.is_complete || started.has(&id))
+                        || enabled
+                            .is_some_and(|enabled| !enabled.is_complete || enabled.contains(&id))
                 }
             };
             if is_used {
@@ -412,7 +436,7 @@ fn check_unused(
             };
             let path = format!("{}::{id}", kind.section());
             let rule = "unused_component";
-            findings.push(finding(Severity::Warning, rule, message, node, path));
+            findings.push(new_finding(Severity::Warning, rule, message, node, path));
         }
     }
 }

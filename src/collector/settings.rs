@@ -5,7 +5,7 @@ use super::components::ComponentKind;
 use super::tree::{YamlNode, YamlValue};
 
 /// Settings that hold the address of a listener.
-const LISTENERS: [&str; 2] = ["endpoint", "listen_address"];
+const LISTEN_ADDRESS_KEYS: [&str; 2] = ["endpoint", "listen_address"];
 
 /// Checks the settings of all components.
 pub(super) fn check(
@@ -23,7 +23,7 @@ pub(super) fn check(
                 path: vec![kind.section().to_owned(), id.to_owned()],
                 findings,
             };
-            visitor.map(settings);
+            visitor.visit_map(settings);
         }
     }
 }
@@ -37,7 +37,7 @@ struct SettingsVisitor<'a> {
 }
 
 impl SettingsVisitor<'_> {
-    fn map(&mut self, settings: &YamlNode) {
+    fn visit_map(&mut self, settings: &YamlNode) {
         for (name, value) in settings.entries() {
             let name = name.text().unwrap_or_default();
             self.path.push(name.to_owned());
@@ -52,7 +52,7 @@ impl SettingsVisitor<'_> {
 
     fn visit_nested(&mut self, value: &YamlNode) {
         match &value.value {
-            YamlValue::Map(_) => self.map(value),
+            YamlValue::Map(_) => self.visit_map(value),
             YamlValue::List(items) => items.iter().for_each(|item| self.visit_nested(item)),
             YamlValue::Text(_) | YamlValue::Alias => {}
         }
@@ -64,11 +64,11 @@ impl SettingsVisitor<'_> {
             let message = format!("{name} holds a secret in plain text: use ${{env:NAME}}");
             self.warn("plain_secret", message, value);
         }
-        let listens = matches!(
+        let can_listen = matches!(
             self.kind,
             ComponentKind::Receiver | ComponentKind::Extension
         );
-        if listens && LISTENERS.contains(&name) && is_wildcard_address(text) {
+        if can_listen && LISTEN_ADDRESS_KEYS.contains(&name) && is_wildcard_address(text) {
             let message = format!("{text} listens on all addresses of the host");
             self.warn("open_listener", message, value);
         }
@@ -96,7 +96,7 @@ impl SettingsVisitor<'_> {
             severity: Severity::Warning,
             rule,
             message,
-            place: at.place,
+            location: at.location,
             path: self.path.join("::"),
         });
     }
@@ -130,14 +130,14 @@ fn is_remote_host(endpoint: &str) -> bool {
 mod tests {
     use crate::collector::check::{SourceFile, check};
 
-    fn found(text: &str) -> Vec<(&'static str, String, usize)> {
+    fn findings_in(text: &str) -> Vec<(&'static str, String, usize)> {
         let body = text.as_bytes();
         let is_secret = |name: &str, value: &str| name == "password" && !value.starts_with('$');
         let report = check(&[SourceFile { name: "", body }], is_secret);
         let findings = report.findings.into_iter();
-        let settings = findings.filter(|found| found.rule != "no_pipelines");
+        let settings = findings.filter(|finding| finding.rule != "no_pipelines");
         settings
-            .map(|found| (found.rule, found.path, found.place.line))
+            .map(|finding| (finding.rule, finding.path, finding.location.line))
             .collect()
     }
 
@@ -165,7 +165,7 @@ exporters:
             ("plain_secret", "exporters::otlp::auth::password", 10),
         ];
         let expected = expected.map(|(rule, path, line)| (rule, path.to_owned(), line));
-        assert_eq!(found(text), expected);
+        assert_eq!(findings_in(text), expected);
     }
 
     #[test]
@@ -179,11 +179,11 @@ exporters:
         ] {
             let text =
                 format!("exporters: {{otlp: {{endpoint: {endpoint}, tls: {{insecure: true}}}}}}");
-            assert_eq!(found(&text), [], "{endpoint}");
+            assert_eq!(findings_in(&text), [], "{endpoint}");
         }
         for endpoint in ["':4317'", "'[::]:4317'"] {
             let text = format!("extensions: {{zpages: {{endpoint: {endpoint}}}}}");
-            assert_eq!(found(&text).len(), 1, "{endpoint}");
+            assert_eq!(findings_in(&text).len(), 1, "{endpoint}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! A YAML tree with source positions, for checks that point to a line.
+//! A YAML tree with source positions, so that a check can report the line and column of a problem.
 //!
-//! The caller must first check that collectors can read the input. If this parser still rejects it, there is no tree.
+//! The caller must first check that collectors can read the input. If this parser rejects the input anyway, `read`
+//! returns `None`.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span};
 #[derive(Clone, Debug)]
 pub(super) struct YamlNode {
     pub(super) value: YamlValue,
-    pub(super) place: SourceRange,
+    pub(super) location: SourceRange,
     /// Whether this is a scalar without quotes, whose type depends on its text.
     pub(super) is_plain: bool,
 }
@@ -47,13 +48,13 @@ pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
     loop {
         match events.next()? {
             (Event::StreamStart | Event::DocumentStart(..), _) => {}
-            (event, span) => return node((event, span), file, &mut events),
+            (event, span) => return parse_node((event, span), file, &mut events),
         }
     }
 }
 
 /// Parses the value that starts with an event, if any. The nesting depth has already been checked.
-fn node<'a>(
+fn parse_node<'a>(
     (event, span): (Event<'a>, Span),
     file: usize,
     events: &mut impl Iterator<Item = (Event<'a>, Span)>,
@@ -71,7 +72,7 @@ fn node<'a>(
                         end = span.end;
                         break YamlValue::List(items);
                     }
-                    next => items.push(node(next, file, events)?),
+                    next => items.push(parse_node(next, file, events)?),
                 }
             }
         }
@@ -83,10 +84,10 @@ fn node<'a>(
                         end = span.end;
                         break YamlValue::Map(entries);
                     }
-                    next => node(next, file, events)?,
+                    next => parse_node(next, file, events)?,
                 };
                 let next = events.next()?;
-                entries.push((key, node(next, file, events)?));
+                entries.push((key, parse_node(next, file, events)?));
             }
         }
         Event::SequenceEnd
@@ -99,7 +100,7 @@ fn node<'a>(
         | Event::UnresolvedAlias(_)
         | _ => return None,
     };
-    let place = SourceRange {
+    let location = SourceRange {
         file,
         line: span.start.line(),
         column: span.start.col() + 1,
@@ -108,7 +109,7 @@ fn node<'a>(
     };
     Some(YamlNode {
         value,
-        place,
+        location,
         is_plain,
     })
 }
@@ -154,7 +155,7 @@ impl YamlNode {
                 let keys = entries
                     .iter()
                     .enumerate()
-                    .filter_map(|(at, (key, _))| Some((key.text()?.to_owned(), at)));
+                    .filter_map(|(index, (key, _))| Some((key.text()?.to_owned(), index)));
                 let positions: BTreeMap<_, _> = keys.collect();
                 for (key, value) in others {
                     let text = key.text().map(str::to_owned);
@@ -174,11 +175,11 @@ impl YamlNode {
             (YamlValue::List(items), YamlValue::List(others)) if is_extensions => {
                 items.extend(others)
             }
-            // The alias may have further entries, so the result is unknown too.
+            // The entries behind an alias are unknown, so the merged value is unknown too and stays an alias.
             (YamlValue::Alias, YamlValue::Map(_)) => {}
             (_, value) => {
                 self.value = value;
-                self.place = other.place;
+                self.location = other.location;
             }
         }
     }

@@ -1,9 +1,9 @@
-//! Replaces `${ampora:NAME}` in configuration files with the variables of a group.
+//! Replaces `${ampora:NAME}` in configuration files with the variables of a group of agents.
 //!
 //! The replacement is textual. `$$` is the collector's escape for `$`, so `$${ampora:NAME}` is not a reference.
 //!
-//! The log stores only the hash of the result, and every node renders the files itself. The result for given inputs
-//! must therefore never change.
+//! The replicated log stores only the hash of the result, and every node renders the files itself. The result for given
+//! inputs must therefore never change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -49,31 +49,31 @@ pub enum VariableError {
     FilesTooLarge,
 }
 
-/// Values with their references replaced.
+/// The value of each variable after the references in it have been replaced.
 type Resolved<'a> = BTreeMap<&'a str, Vec<u8>>;
 
 /// Returns the position and name of each reference.
 ///
 /// The name may be invalid, so that a typo is reported as a missing variable instead of reaching agents.
 pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
-    let mut at = 0;
+    let mut offset = 0;
     std::iter::from_fn(move || {
         loop {
-            let start = at + text[at..].iter().position(|byte| *byte == b'$')?;
+            let start = offset + text[offset..].iter().position(|byte| *byte == b'$')?;
             let rest = &text[start..];
             if let Some(name) = rest.strip_prefix(PREFIX).and_then(referenced_name) {
-                at = start + PREFIX.len() + name.len() + 1;
-                return Some((start..at, name));
+                offset = start + PREFIX.len() + name.len() + 1;
+                return Some((start..offset, name));
             }
-            at = start + if rest.starts_with(b"$$") { 2 } else { 1 };
+            offset = start + if rest.starts_with(b"$$") { 2 } else { 1 };
         }
     })
 }
 
 /// Returns the text before the closing brace, if the brace is nearby and on the same line.
 fn referenced_name(rest: &[u8]) -> Option<&str> {
-    let near = rest.iter().take(2 * NAME_BYTES_MAX);
-    let end = near
+    let lookahead = rest.iter().take(2 * NAME_BYTES_MAX);
+    let end = lookahead
         .take_while(|byte| **byte != b'\n')
         .position(|byte| *byte == b'}')?;
     std::str::from_utf8(&rest[..end]).ok()
@@ -105,7 +105,7 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
 /// Replaces all references in the files.
 ///
 /// # Errors
-/// Fails if variables are missing or invalid, or if the result exceeds the size of a version.
+/// Fails if variables are missing or invalid, or if the result exceeds the maximum size of a configuration version.
 pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError> {
     let used = files.iter().flat_map(|file| references(&file.body));
     let missing: BTreeSet<&str> = used
@@ -169,16 +169,16 @@ fn resolve_one<'a>(
 
 /// Replaces references, which must all be resolved. Returns `None` as soon as the result exceeds `bytes_max`.
 fn replace(text: &[u8], resolved: &Resolved<'_>, bytes_max: usize) -> Option<Vec<u8>> {
-    let (mut result, mut copied) = (Vec::new(), 0);
+    let (mut result, mut copied_up_to) = (Vec::new(), 0);
     for (range, name) in references(text) {
-        result.extend_from_slice(&text[copied..range.start]);
+        result.extend_from_slice(&text[copied_up_to..range.start]);
         result.extend_from_slice(&resolved[name]);
-        copied = range.end;
+        copied_up_to = range.end;
         if result.len() > bytes_max {
             return None;
         }
     }
-    result.extend_from_slice(&text[copied..]);
+    result.extend_from_slice(&text[copied_up_to..]);
     (result.len() <= bytes_max).then_some(result)
 }
 
@@ -233,8 +233,8 @@ mod tests {
     }
 
     #[test]
-    fn invalid_variables_are_named() {
-        for (pairs, words) in [
+    fn errors_describe_invalid_variables() {
+        for (pairs, expected_text) in [
             (&[("a", "${ampora:a}")][..], "itself: a -> a"),
             (
                 &[
@@ -250,12 +250,13 @@ mod tests {
             (&[("a", "1\nb: 2")], "line break"),
         ] {
             let error = validate(&values(pairs)).unwrap_err().to_string();
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected_text), "{error}");
         }
     }
 
     #[test]
-    fn growth_is_bounded() {
+    fn expansion_size_is_limited() {
+        // Each variable is twice as long as the next, so `v46` has 2^14 bytes and is the first to exceed the limit.
         let mut doubling = values(&[("v60", "x")]);
         for n in 0..60 {
             let twice = format!("${{ampora:v{}}}", n + 1).repeat(2);

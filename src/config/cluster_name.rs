@@ -1,9 +1,10 @@
-//! The rule for the names of clusters.
+//! Validates cluster names.
 
-/// The value of `region` for a cluster without a name.
+/// The name that is reported as the `region` of a cluster that has not been given a name.
 pub const UNNAMED_CLUSTER: &str = "local";
 
-/// Validates a cluster name. It must be short and without dots, because it is used to prefix configuration names.
+/// Validates a cluster name. The name must be short and contain no dots, because it is used as a prefix of
+/// configuration names.
 ///
 /// # Errors
 /// Returns the rule that the name breaks.

@@ -170,8 +170,11 @@ fn check_listeners(
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue;
         };
-        if let Some((other, _)) = bound.iter().find(|(_, address)| collide(*address, listen)) {
-            // Blame the key that was set, not the one that has its default.
+        if let Some((other, _)) = bound
+            .iter()
+            .find(|(_, address)| addresses_overlap(*address, listen))
+        {
+            // Report the problem at the key that was set explicitly, not at the key that has its default.
             let blamed_key = if is_set(key) { key } else { *other };
             report(
                 blamed_key,
@@ -182,7 +185,7 @@ fn check_listeners(
     }
 }
 
-fn collide(a: SocketAddr, b: SocketAddr) -> bool {
+fn addresses_overlap(a: SocketAddr, b: SocketAddr) -> bool {
     a.port() == b.port()
         && a.is_ipv4() == b.is_ipv4()
         && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())

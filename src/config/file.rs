@@ -10,7 +10,7 @@ use super::{
     raw::read_bounded,
 };
 
-/// Maximum size of a configuration file: a hundred times that of a fully commented one.
+/// Maximum size of a configuration file: about a hundred times the size of a file that documents every key.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A YAML node. Scalars stay strings, because each key parses its own value.
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_comments_is_an_empty_configuration() {
+    fn a_file_with_only_comments_is_an_empty_configuration() {
         for text in ["", "\n", "# only a comment\n", "---\n"] {
             assert!(
                 matches!(parse(Path::new("a"), text), Ok(Tree::Unset)),

@@ -7,9 +7,9 @@ use super::{Config, raw::RawValue};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyStatus {
     /// The key takes effect in this version.
-    Now,
+    Implemented,
     /// The key is validated but has no effect yet. The loader warns if it is set.
-    Later,
+    Planned,
 }
 
 /// A key's value in a printable form.
@@ -35,21 +35,24 @@ pub struct ConfigKey {
     /// The dotted name in `snake_case`, such as `node.drain_seconds`. The unit, if any, comes last.
     pub name: &'static str,
     /// The accepted type and range, for the documentation.
-    pub takes: &'static str,
-    /// The default, for the documentation. A plain value must match [`Config::default`].
+    pub accepts: &'static str,
+    /// The default, for the documentation. If it is a literal value rather than a description, it must match
+    /// [`Config::default`].
     pub default: &'static str,
     /// The description, for the documentation.
-    pub meaning: &'static str,
+    pub description: &'static str,
     /// Whether the key is implemented.
-    pub effect: KeyStatus,
+    pub status: KeyStatus,
+    /// Parses a value and stores it in the configuration.
     pub(super) set: fn(&mut Config, &RawValue) -> Result<(), String>,
-    pub(super) show: fn(&Config) -> DisplayValue,
+    /// Reads the value from the configuration in its printable form.
+    pub(super) get: fn(&Config) -> DisplayValue,
 }
 
 impl ConfigKey {
     /// Returns the value of this key in `config`, with secrets redacted.
     pub fn display(&self, config: &Config) -> DisplayValue {
-        (self.show)(config)
+        (self.get)(config)
     }
 
     /// Returns the name of the environment variable that sets this key.

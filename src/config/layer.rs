@@ -1,5 +1,6 @@
-//! Converts one source (file, environment or flags) into settings of known keys. Reports all
-//! problems of the source except invalid values.
+//! Converts one configuration source (file, environment or flags) into a layer: a list of keys with unparsed values.
+//!
+//! All problems of the source are reported here, except invalid values, which are detected when layers are merged.
 
 use std::{
     collections::BTreeMap,
@@ -41,7 +42,7 @@ impl Layer {
         let mut layer = Self::default();
         match tree {
             Tree::Unset => {}
-            Tree::Mapping(_) => FileWalk {
+            Tree::Mapping(_) => FileWalker {
                 path,
                 layer: &mut layer,
             }
@@ -92,9 +93,9 @@ impl Layer {
     }
 
     /// Collects the settings of `--set key=value` and `--data-dir`. The last `--set` of a key wins.
-    pub(super) fn from_flags(sets: &[String], data_dir: Option<&Path>) -> Self {
+    pub(super) fn from_flags(assignments: &[String], data_dir: Option<&Path>) -> Self {
         let mut layer = Self::default();
-        for set in sets {
+        for set in assignments {
             let Some((name, value)) = set.split_once('=') else {
                 let origin = SettingSource::Flag(format!("--set {set}"));
                 let text = "expected key=value such as opamp.listen=127.0.0.1:0";
@@ -138,7 +139,7 @@ impl Layer {
                 });
             }
             ResolvedKey::Connection(database) => {
-                self.add_connection(database, written_name, &raw, &origin)
+                self.add_connection_string(database, written_name, &raw, &origin)
             }
             ResolvedKey::Obsolete(why) => {
                 self.notes
@@ -155,7 +156,8 @@ impl Layer {
         }
     }
 
-    fn add_connection(
+    /// Translates a legacy connection string into `postgres.*` settings and adds them.
+    fn add_connection_string(
         &mut self,
         database: LegacyDatabase,
         written_name: &str,
@@ -218,19 +220,19 @@ impl Layer {
             .iter()
             .filter(|setting| setting.raw.value != Value::Unset);
         for setting in set {
-            let subject = setting
+            let key_name = setting
                 .key
                 .name
                 .strip_suffix("_file")
                 .filter(|name| keys().any(|key| key.name == *name));
-            let subject = subject.unwrap_or(setting.key.name);
-            let Some(first) = seen.insert(subject, setting) else {
+            let key_name = key_name.unwrap_or(setting.key.name);
+            let Some(first) = seen.insert(key_name, setting) else {
                 continue;
             };
             if allow_repeats && first.written_name == setting.written_name {
                 continue;
             }
-            let text = format!("`{subject}` is set twice, also by {}", first.origin);
+            let text = format!("`{key_name}` is set twice, also by {}", first.origin);
             self.problems.push(ConfigProblem::at(&setting.origin, text));
         }
     }
@@ -246,28 +248,28 @@ fn text_value(text: &str) -> Value {
 }
 
 /// A recursive traversal of a file. The parser limits the depth.
-struct FileWalk<'a> {
+struct FileWalker<'a> {
     path: &'a Path,
     layer: &'a mut Layer,
 }
 
-impl FileWalk<'_> {
+impl FileWalker<'_> {
     fn walk(&mut self, parent_path: &[&str], tree: &Tree) {
         let Tree::Mapping(entries) = tree else { return };
         for (name, subtree) in entries {
             let mut path = parent_path.to_vec();
             path.extend(name.value.split([':', '.']));
-            let place = name.referenced;
+            let location = name.referenced;
             let origin = SettingSource::File {
                 path: self.path.to_owned(),
-                line: place.line(),
-                column: place.column(),
+                line: location.line(),
+                column: location.column(),
             };
-            self.entry(&path, subtree, origin);
+            self.visit_entry(&path, subtree, origin);
         }
     }
 
-    fn entry(&mut self, path: &[&str], subtree: &Tree, origin: SettingSource) {
+    fn visit_entry(&mut self, path: &[&str], subtree: &Tree, origin: SettingSource) {
         let written_name = path.join(":");
         let is_section = matches!(spelling::resolve(path), ResolvedKey::Section);
         let value = match subtree {

@@ -19,11 +19,11 @@ use super::{
 pub struct Sources {
     /// The file given by `--config`, which must exist. If `None`, `AMPORA_CONFIG` is used.
     pub file: Option<PathBuf>,
-    /// Fallbacks if no file is given. The first one that exists is read.
+    /// The files to try if none is specified. The first one that exists is read.
     pub default_files: Vec<PathBuf>,
     /// The environment of the process.
     pub environment: BTreeMap<String, String>,
-    /// `key=value`, in order.
+    /// The `key=value` arguments of `--set`, in order.
     pub set: Vec<String>,
     /// The value of `--data-dir`.
     pub data_dir: Option<PathBuf>,
@@ -42,7 +42,8 @@ pub struct Loaded {
     pub notes: Vec<String>,
 }
 
-/// Reads all sources and layers them: defaults, file, environment, flags; later wins.
+/// Reads all sources and merges them in this order: defaults, file, environment, flags. A later source overrides an
+/// earlier one.
 ///
 /// # Errors
 /// Returns all problems of all sources, each with its origin.
@@ -65,15 +66,15 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         Layer::from_flags(&sources.set, sources.data_dir.as_deref()),
     ];
     let mut notes = Vec::new();
-    let mut winners = BTreeMap::new();
+    let mut effective = BTreeMap::new();
     for layer in layers {
         problems.extend(layer.problems);
         notes.extend(layer.notes);
         for setting in layer.settings {
-            merge_setting(&mut winners, setting, &mut problems);
+            merge_setting(&mut effective, setting, &mut problems);
         }
     }
-    let (mut config, origins) = apply(&winners, &mut notes);
+    let (mut config, origins) = apply(&effective, &mut notes);
     if config.node.name.is_none() {
         config.node.name.clone_from(&sources.host_name);
     }
@@ -115,20 +116,21 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
 /// Adds a setting, replacing an earlier one. The value is validated even if a later source
 /// overrides it, so that a mistake does not stay hidden until the override is removed.
 fn merge_setting(
-    winners: &mut BTreeMap<&'static str, Setting>,
+    effective: &mut BTreeMap<&'static str, Setting>,
     setting: Setting,
     problems: &mut Vec<ConfigProblem>,
 ) {
     let name = setting.key.name;
     if setting.raw.value == Value::Unset {
-        winners.remove(name);
+        effective.remove(name);
         return;
     }
-    let is_file_of = |file: &str, value: &str| file.strip_suffix("_file") == Some(value);
-    winners.retain(|other, _| !is_file_of(other, name) && !is_file_of(name, other));
+    // A key and its `_file` variant set the same value, so each overrides the other.
+    let is_file_key_for = |file: &str, value: &str| file.strip_suffix("_file") == Some(value);
+    effective.retain(|other, _| !is_file_key_for(other, name) && !is_file_key_for(name, other));
     match (setting.key.set)(&mut Config::default(), &setting.raw) {
         Ok(()) => {
-            winners.insert(name, setting);
+            effective.insert(name, setting);
         }
         Err(text) => problems.push(ConfigProblem::at(
             &setting.origin,
@@ -137,17 +139,20 @@ fn merge_setting(
     }
 }
 
-fn apply(winners: &BTreeMap<&'static str, Setting>, notes: &mut Vec<String>) -> (Config, Origins) {
+fn apply(
+    effective: &BTreeMap<&'static str, Setting>,
+    notes: &mut Vec<String>,
+) -> (Config, Origins) {
     let mut config = Config::default();
     let mut origins = Origins::new();
-    for (name, setting) in winners {
+    for (name, setting) in effective {
         // `merge_setting` accepted the value, but a secret's file may have been removed since. The
         // key then stays unset.
         if let Err(text) = (setting.key.set)(&mut config, &setting.raw) {
             notes.push(format!("{}: `{name}`: {text}", setting.origin));
         }
         origins.insert(name, setting.origin.clone());
-        if setting.key.effect == KeyStatus::Later {
+        if setting.key.status == KeyStatus::Planned {
             notes.push(format!(
                 "{}: `{name}` takes effect with a later version",
                 setting.origin

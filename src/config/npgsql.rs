@@ -1,5 +1,7 @@
-//! Translates legacy Npgsql connection strings, such as `Host=db;Username=ampora;MaxPoolSize=20`,
-//! into `postgres.*` keys. Messages never include values, which may be secrets.
+//! Translates legacy connection strings of Npgsql (the .NET driver for Postgres), such as
+//! `Host=db;Username=ampora;MaxPoolSize=20`, into `postgres.*` keys.
+//!
+//! Messages never include values, which may be secrets.
 
 use url::Url;
 
@@ -34,13 +36,13 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
         ignored: Vec::new(),
     };
     let mut has_host = false;
-    for (name, value) in options(text)? {
+    for (name, value) in parse_options(text)? {
         let invalid = || format!("the option {name} of the connection string has no usable value");
-        // `Url` takes a percent sign for the start of an escape.
+        // `Url` would interpret a percent sign as the start of an escape sequence.
         let escaped = value.replace('%', "%25");
         match normalize(&name).as_str() {
             "host" | "server" => {
-                url.set_host(Some(&bracketed(&value)))
+                url.set_host(Some(&bracket_ipv6(&value)))
                     .map_err(|_| invalid())?;
                 has_host = true;
             }
@@ -78,7 +80,7 @@ fn normalize(name: &str) -> String {
         .to_lowercase()
 }
 
-fn bracketed(host: &str) -> String {
+fn bracket_ipv6(host: &str) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]")
     } else {
@@ -88,7 +90,7 @@ fn bracketed(host: &str) -> String {
 
 /// Splits `name=value;…`. Values may be in single or double quotes; a quote is escaped by doubling
 /// it.
-fn options(text: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_options(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut pairs = Vec::new();
     let mut rest = text.trim_start_matches([';', ' ']);
     while !rest.is_empty() {
@@ -97,7 +99,7 @@ fn options(text: &str) -> Result<Vec<(String, String)>, String> {
         })?;
         let after = after.trim_start();
         let (value, after) = match after.chars().next() {
-            Some(quote @ ('"' | '\'')) => quoted(&after[1..], quote)?,
+            Some(quote @ ('"' | '\'')) => parse_quoted(&after[1..], quote)?,
             _ => {
                 let (value, after) = after.split_once(';').unwrap_or((after, ""));
                 (value.trim().to_owned(), after)
@@ -109,7 +111,7 @@ fn options(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(pairs)
 }
 
-fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
+fn parse_quoted(text: &str, quote: char) -> Result<(String, &str), String> {
     let mut value = String::new();
     let mut rest = text;
     loop {
@@ -118,9 +120,9 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
         };
         value.push_str(inside);
         match after.strip_prefix(quote) {
-            Some(further) => {
+            Some(after_escape) => {
                 value.push(quote);
-                rest = further;
+                rest = after_escape;
             }
             None => return Ok((value, after)),
         }

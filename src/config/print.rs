@@ -18,15 +18,15 @@ pub fn effective(config: &Config) -> String {
     for key in sections::keys() {
         let mut path: Vec<&str> = key.name.split('.').collect();
         let leaf = path.pop().unwrap_or(key.name);
-        let shared = open_sections
+        let shared_depth = open_sections
             .iter()
             .zip(&path)
             .take_while(|(a, b)| a == b)
             .count();
-        for (depth, section) in path.iter().enumerate().skip(shared) {
+        for (depth, section) in path.iter().enumerate().skip(shared_depth) {
             push_line(&mut text, depth, &format!("{section}:"));
         }
-        let value = value(key, config);
+        let value = format_value(key, config);
         push_line(&mut text, path.len(), &format!("{leaf}: {value}"));
         open_sections = path;
     }
@@ -41,23 +41,28 @@ pub fn reference() -> String {
         let prefix = key.name.split('.').next().unwrap_or_default();
         if prefix != section {
             section = prefix;
-            let head = "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
-            push_line(&mut text, 0, &format!("\n### `{section}`\n\n{head}"));
+            let table_header =
+                "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
+            push_line(
+                &mut text,
+                0,
+                &format!("\n### `{section}`\n\n{table_header}"),
+            );
         }
-        let effect = match key.effect {
-            KeyStatus::Now => "yes",
-            KeyStatus::Later => "later",
+        let effect = match key.status {
+            KeyStatus::Implemented => "yes",
+            KeyStatus::Planned => "later",
         };
         let line = format!(
             "| `{}` | {} | {} | {} | {effect} |",
-            key.name, key.takes, key.default, key.meaning
+            key.name, key.accepts, key.default, key.description
         );
         push_line(&mut text, 0, &line);
     }
     text
 }
 
-fn value(key: &ConfigKey, config: &Config) -> String {
+fn format_value(key: &ConfigKey, config: &Config) -> String {
     match key.display(config) {
         DisplayValue::Unset => format!("null # {}", key.default),
         DisplayValue::Number(number) => number.to_string(),

@@ -95,7 +95,7 @@ impl RawValue {
         ))
     }
 
-    pub(super) fn listener(&self) -> Result<SocketAddr, String> {
+    pub(super) fn socket_address(&self) -> Result<SocketAddr, String> {
         let text = self.text()?;
         text.parse().map_err(|_| {
             format!("expected an IP address and a port such as 127.0.0.1:4320, found `{text}`")
@@ -103,7 +103,7 @@ impl RawValue {
     }
 
     /// Parses `host:port`, where the host is a name or an IP address.
-    pub(super) fn reachable(&self) -> Result<String, String> {
+    pub(super) fn host_and_port(&self) -> Result<String, String> {
         let text = self.text()?;
         let expected =
             || format!("expected a host and a port such as ampora.example:4320, found `{text}`");
@@ -210,9 +210,9 @@ mod tests {
     }
 
     #[test]
-    fn reachable_addresses_need_a_host_and_a_port() {
+    fn host_and_port_are_both_required() {
         for good in ["ampora.example:4320", "10.0.0.1:1", "[::1]:4320"] {
-            assert_eq!(raw_text(good).reachable().unwrap(), good);
+            assert_eq!(raw_text(good).host_and_port().unwrap(), good);
         }
         for bad in [
             "",
@@ -223,7 +223,7 @@ mod tests {
             "::1:4320",
             "http://host:1",
         ] {
-            assert!(raw_text(bad).reachable().is_err(), "{bad}");
+            assert!(raw_text(bad).host_and_port().is_err(), "{bad}");
         }
     }
 
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_come_as_sequences_or_with_commas() {
+    fn text_is_split_into_a_list_at_commas() {
         assert_eq!(raw_text("a, b,,c").list(), ["a", "b", "c"]);
     }
 

@@ -8,6 +8,7 @@ const NAME_BYTES_MAX: usize = 80;
 
 /// Maximum edit distance at which a variable is considered a misspelled key.
 const VARIABLE_EDITS_MAX: usize = 2;
+/// Shorter variable names are not compared by edit distance.
 const VARIABLE_CHARS_MIN: usize = 8;
 
 /// Variables that the command line reads directly. They are listed without their `AMPORA_` prefix.
@@ -40,7 +41,7 @@ const LEGACY_RUNTIME: &str = "it configured the runtime of the predecessor";
 
 /// Legacy paths that are ignored together with their children, in lower case. A trailing `*`
 /// matches any suffix.
-const OBSOLETE: &[(&[&str], &str)] = &[
+const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
     (&["dispatch", "backplane*"], NO_BACKPLANE),
     (&["dispatch", "redis*"], NO_BACKPLANE),
     (&["connectionstrings", "redis*"], NO_BACKPLANE),
@@ -77,7 +78,7 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
         }
         _ => {}
     }
-    let obsolete = OBSOLETE
+    let obsolete = OBSOLETE_PATHS
         .iter()
         .find(|(pattern, _)| matches_pattern(&normalized, pattern));
     obsolete.map_or(ResolvedKey::Unknown, |(_, why)| ResolvedKey::Obsolete(why))
@@ -93,14 +94,14 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
     let name = truncate(&path.join("."));
     let sections = section_names();
     if let [section] = path
-        && let Some(near) = nearest(section, sections.iter().copied())
+        && let Some(suggestion) = nearest(section, sections.iter().copied())
     {
-        return format!("unknown key `{name}`; the nearest section is `{near}`");
+        return format!("unknown key `{name}`; the nearest section is `{suggestion}`");
     }
     if path.len() > 1
-        && let Some(near) = nearest(&name, sections::keys().map(|key| key.name))
+        && let Some(suggestion) = nearest(&name, sections::keys().map(|key| key.name))
     {
-        return format!("unknown key `{name}`; the nearest known key is `{near}`");
+        return format!("unknown key `{name}`; the nearest known key is `{suggestion}`");
     }
     let section = path.first().copied().unwrap_or_default();
     let Some(section) = sections
@@ -121,8 +122,9 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
 }
 
 /// Suggests a correction for a variable that lacks the double underscore, such as
-/// `AMPORA_OPAMP_LISTEN`. Returns `None` if it resembles no key, because orchestrators derive
-/// unrelated variables from service names.
+/// `AMPORA_OPAMP_LISTEN`.
+///
+/// Returns `None` if the name resembles no key, because orchestrators derive unrelated variables from service names.
 pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let suffix = name.strip_prefix("AMPORA_")?;
     if COMMAND_LINE_VARIABLES.contains(&suffix) {
@@ -175,6 +177,7 @@ fn path_matches(path: &[&str], name: &str) -> bool {
     path.len() == name.split('.').count() && begins_with(path, name)
 }
 
+/// Returns whether the key `name` begins with the segments of `path`.
 fn begins_with(path: &[&str], name: &str) -> bool {
     let mut segments = name.split('.');
     path.iter().all(|input| {
@@ -215,7 +218,7 @@ fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a 
     };
     let input = normalized(input);
     let mut nearest = None;
-    // A third of the letters may be wrong.
+    // A name is close enough if at most a third of the letters differ. Two edits are always allowed.
     let mut best_distance = (input.len() / 3).max(2) + 1;
     let mut prefix_match = None;
     for name in names {
@@ -240,7 +243,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
     if a.len().abs_diff(b.len()) >= limit {
         return None;
     }
-    let mut before_last: Vec<usize> = Vec::new();
+    let mut second_last_row: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=b.len()).collect();
     let mut row: Vec<usize> = Vec::with_capacity(b.len() + 1);
     for (i, x) in a.iter().enumerate() {
@@ -250,7 +253,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
             let replaced = last[j] + usize::from(x != y);
             let mut best = replaced.min(last[j + 1] + 1).min(row[j] + 1);
             if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(before_last[j - 1] + 1);
+                best = best.min(second_last_row[j - 1] + 1);
             }
             row.push(best);
         }
@@ -259,7 +262,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
         if least.is_some_and(|least| least >= limit) {
             return None;
         }
-        std::mem::swap(&mut before_last, &mut last);
+        std::mem::swap(&mut second_last_row, &mut last);
         std::mem::swap(&mut last, &mut row);
     }
     last.last().copied().filter(|edits| *edits < limit)
@@ -330,8 +333,8 @@ mod tests {
     }
 
     #[test]
-    fn nearest_key_is_the_one_that_was_meant() {
-        for (typed, meant) in [
+    fn a_misspelled_key_suggests_the_intended_one() {
+        for (typed, expected) in [
             ("opamp.lisen", "opamp.listen"),
             ("opamp.max_mesage_bytes", "opamp.max_message_bytes"),
             ("OpAmp.MaxMesageBytes", "opamp.max_message_bytes"),
@@ -340,7 +343,7 @@ mod tests {
         ] {
             let path: Vec<&str> = typed.split('.').collect();
             let message = unknown_key_message(&path);
-            assert!(message.ends_with(&format!("`{meant}`")), "{message}");
+            assert!(message.ends_with(&format!("`{expected}`")), "{message}");
         }
         assert_eq!(
             unknown_key_message(&["opmap"]),
@@ -364,7 +367,7 @@ mod tests {
 
     #[test]
     fn variable_with_one_underscore_gets_a_suggestion() {
-        for (input, meant) in [
+        for (input, expected) in [
             ("AMPORA_OPAMP_LISTEN", "AMPORA_OPAMP__LISTEN"),
             ("AMPORA_OPAMP_TLS_CERT_FILE", "AMPORA_OPAMP__TLS__CERT_FILE"),
             ("AMPORA_LOG_LEVEL", "AMPORA_LOG__LEVEL"),
@@ -372,7 +375,11 @@ mod tests {
             ("AMPORA_DATA_DIR", "AMPORA_NODE__DATA_DIR"),
             ("AMPORA_ADMIN_LISTN", "AMPORA_ADMIN__LISTEN"),
         ] {
-            assert_eq!(suggest_variable(input).as_deref(), Some(meant), "{input}");
+            assert_eq!(
+                suggest_variable(input).as_deref(),
+                Some(expected),
+                "{input}"
+            );
         }
         // Kubernetes sets such variables in every pod next to a service named `ampora`.
         for other in [
@@ -411,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_are_cut_before_they_are_compared() {
+    fn long_names_are_truncated_before_comparison() {
         let long = "é".repeat(100_000);
         assert!(unknown_key_message(&["opamp", &long]).len() < 1_000);
     }

@@ -30,7 +30,7 @@ pub struct TargetNode {
 /// A running node writes its address to `node.json`, because it may have been started with other
 /// flags or with port 0.
 pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
-    let node = running_node(config);
+    let node = local_listener(config);
     let url = match url {
         Some(url) => url.trim_end_matches('/').to_owned(),
         None => {
@@ -39,12 +39,12 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
             } else {
                 "http"
             };
-            format!("{scheme}://{}", reachable(node.address))
+            format!("{scheme}://{}", connect_address(node.address))
         }
     };
     let loopback_port = loopback_port(&url);
     let token_file = loopback_port.map(|_| config.node.data_dir.join("admin.token"));
-    let is_local_node = url == format!("https://{}", reachable(node.address))
+    let is_local_node = url == format!("https://{}", connect_address(node.address))
         || loopback_port == Some(node.address.port());
     TargetNode {
         url,
@@ -59,7 +59,7 @@ struct LocalListener {
     certificate_file: Option<PathBuf>,
 }
 
-fn running_node(config: &Config) -> LocalListener {
+fn local_listener(config: &Config) -> LocalListener {
     let node_file = config.node.data_dir.join("node.json");
     read_node_file(&node_file).unwrap_or_else(|| LocalListener {
         address: config.admin.listen,
@@ -80,8 +80,8 @@ fn read_node_file(path: &Path) -> Option<LocalListener> {
     })
 }
 
-/// Replaces an unspecified listen address with loopback.
-fn reachable(listen: SocketAddr) -> SocketAddr {
+/// Returns the address to connect to. An unspecified listen address (`0.0.0.0` or `::`) becomes loopback.
+fn connect_address(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn token_of_this_machine_goes_to_loopback_only() {
+    fn local_admin_token_is_only_sent_to_loopback_urls() {
         let config = config("0.0.0.0:4321", Path::new("/d"));
         let token_of = |url: Option<&str>| locate_admin(&config, url).token_file;
         assert_eq!(locate_admin(&config, None).url, "http://127.0.0.1:4321");
@@ -145,18 +145,18 @@ mod tests {
             let config = config(listen, dir.path());
             let url = format!("http://{listen}");
             assert_eq!(locate_admin(&config, None).url, url);
-            let running = dir.path().join("node.json");
-            let written = r#"{"pid": 1, "admin_address": "0.0.0.0:39001"}"#;
-            std::fs::write(&running, written).unwrap();
+            let node_file = dir.path().join("node.json");
+            let contents = r#"{"pid": 1, "admin_address": "0.0.0.0:39001"}"#;
+            std::fs::write(&node_file, contents).unwrap();
             assert_eq!(locate_admin(&config, None).url, "http://127.0.0.1:39001");
-            std::fs::write(&running, "{").unwrap();
+            std::fs::write(&node_file, "{").unwrap();
             assert_eq!(locate_admin(&config, None).url, url);
-            let written = r#"{"admin_address": "[::]:39001", "admin_certificate": "/c.pem"}"#;
-            std::fs::write(&running, written).unwrap();
+            let contents = r#"{"admin_address": "[::]:39001", "admin_certificate": "/c.pem"}"#;
+            std::fs::write(&node_file, contents).unwrap();
             let target = locate_admin(&config, None);
             assert_eq!(target.url, "https://[::1]:39001");
             assert_eq!(target.certificate_file, Some(PathBuf::from("/c.pem")));
-            std::fs::remove_file(&running).unwrap();
+            std::fs::remove_file(&node_file).unwrap();
         }
     }
 

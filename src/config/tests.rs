@@ -1,4 +1,4 @@
-//! Tests of the loader through its public interface.
+//! Tests of the configuration loader through its public interface.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -39,17 +39,17 @@ fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
 
 fn loaded(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Config {
     try_load(file, variables, set)
-        .expect("a configuration without problems")
+        .expect("the configuration should be valid")
         .config
 }
 
 fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String> {
-    try_load(file, variables, set).expect_err("a configuration with problems")
+    try_load(file, variables, set).expect_err("loading should fail")
 }
 
 fn notes(file: &str, variables: &[(&str, &str)]) -> String {
     try_load(file, variables, &[])
-        .expect("a configuration without problems")
+        .expect("the configuration should be valid")
         .notes
         .join("\n")
 }
@@ -62,7 +62,7 @@ fn no_sources_give_the_defaults() {
 }
 
 #[test]
-fn documented_defaults_are_the_real_ones() {
+fn documented_defaults_match_the_default_config() {
     let config = Config::default();
     for key in keys() {
         let display = match key.display(&config) {
@@ -78,7 +78,7 @@ fn documented_defaults_are_the_real_ones() {
 }
 
 #[test]
-fn later_source_wins() {
+fn flags_override_variables_and_variables_override_the_file() {
     let file = "opamp: {max_connections: 1}\nnode: {id: 1}\nlog: {level: warn}\n";
     let variables = [
         ("AMPORA_OPAMP__MAX_CONNECTIONS", "2"),
@@ -92,7 +92,7 @@ fn later_source_wins() {
 }
 
 #[test]
-fn empty_value_takes_a_key_back_to_its_default() {
+fn empty_value_resets_a_key_to_its_default() {
     let config = loaded(
         "opamp: {max_connections: 1}\nadmin:\n",
         &[],
@@ -261,7 +261,7 @@ fn data_dir_flag_sets_its_key_and_conflicts_with_set() {
 }
 
 #[test]
-fn named_file_must_exist_and_a_default_file_need_not() {
+fn explicit_file_is_required_but_default_files_are_optional() {
     let named = Sources {
         file: Some("/nowhere/ampora.yaml".into()),
         ..Sources::default()
@@ -391,10 +391,10 @@ fn incomplete_tls_settings_name_the_missing_key() {
         ] {
             let set = format!("{listener}.tls.{given}=f");
             let errors = problems("", &[], &[&set]);
-            let wanted = format!(
+            let expected = format!(
                 "--set {listener}.tls.{given}: `{listener}.tls.{given}` needs `{listener}.tls.{missing}` as well"
             );
-            assert_eq!(errors, [wanted]);
+            assert_eq!(errors, [expected]);
         }
     }
 }
@@ -415,7 +415,7 @@ fn two_listeners_cannot_share_an_address() {
 }
 
 #[test]
-fn secret_comes_from_a_file_or_from_the_source_but_not_from_both() {
+fn secret_is_set_inline_or_by_file_but_not_both() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("url");
     std::fs::write(&file, "postgres://u:hunter2@h/d\n").unwrap();

@@ -73,30 +73,30 @@ fn has_node() -> bool {
 fn build(out: &Path) -> io::Result<String> {
     let is_target =
         |dir: &&Path| dir.join(".rustc_info.json").is_file() || dir.join("CACHEDIR.TAG").is_file();
-    let work = out
+    let work_dir = out
         .ancestors()
         .find(is_target)
         .unwrap_or(out)
         .join("dashboard");
-    fs::create_dir_all(&work)?;
-    let lock = fs::File::create(work.join("lock"))?;
+    fs::create_dir_all(&work_dir)?;
+    let lock = fs::File::create(work_dir.join("lock"))?;
     lock.lock()?;
 
     let mut hasher = DefaultHasher::new();
-    stage(MANIFESTS, &work, &mut hasher)?;
+    copy_and_hash(MANIFESTS, &work_dir, &mut hasher)?;
     let install = [
         "ci",
         "--ignore-scripts",
         "--include=dev",
         "--prefer-offline",
     ];
-    npm(&install, &work, "node_modules", hasher.finish())?;
-    stage(SOURCES, &work, &mut hasher)?;
-    npm(&["run", "build"], &work, "dist", hasher.finish())?;
+    run_npm(&install, &work_dir, "node_modules", hasher.finish())?;
+    copy_and_hash(SOURCES, &work_dir, &mut hasher)?;
+    run_npm(&["run", "build"], &work_dir, "dist", hasher.finish())?;
 
-    let dist = work.join("dist");
+    let dist = work_dir.join("dist");
     let mut entries = String::new();
-    for (number, file) in files(&dist, Path::new(""))?.iter().enumerate() {
+    for (number, file) in list_files(&dist, Path::new(""))?.iter().enumerate() {
         if let Some(path) = file.to_str().and_then(|path| path.strip_suffix(".gz")) {
             fs::copy(dist.join(file), out.join(format!("{number}.gz")))?;
             entries.push_str(&format!(
@@ -107,19 +107,19 @@ fn build(out: &Path) -> io::Result<String> {
     Ok(entries)
 }
 
-/// Copies files and directories from `web/` to `work`, and hashes their names and contents.
-fn stage(inputs: &[&str], work: &Path, hasher: &mut DefaultHasher) -> io::Result<()> {
+/// Copies files and directories from `web/` to `work_dir`, and hashes their names and contents.
+fn copy_and_hash(inputs: &[&str], work_dir: &Path, hasher: &mut DefaultHasher) -> io::Result<()> {
     let web = Path::new("web");
     for input in inputs {
         println!("cargo::rerun-if-changed=web/{input}");
-        if work.join(input).is_dir() {
-            fs::remove_dir_all(work.join(input))?;
+        if work_dir.join(input).is_dir() {
+            fs::remove_dir_all(work_dir.join(input))?;
         }
-        for file in files(web, Path::new(input))? {
+        for file in list_files(web, Path::new(input))? {
             let content = fs::read(web.join(&file))?;
             (&file, &content).hash(hasher);
-            let copy = work.join(file);
-            fs::create_dir_all(copy.parent().unwrap_or(work))?;
+            let copy = work_dir.join(file);
+            fs::create_dir_all(copy.parent().unwrap_or(work_dir))?;
             fs::write(copy, content)?;
         }
     }
@@ -127,17 +127,17 @@ fn stage(inputs: &[&str], work: &Path, hasher: &mut DefaultHasher) -> io::Result
 }
 
 /// Runs npm to create the directory `output`, unless it was already created from inputs with this hash.
-fn npm(args: &[&str], work: &Path, output: &str, hash: u64) -> io::Result<()> {
-    let (stamp, hash) = (work.join(output).join(".inputs"), hash.to_string());
+fn run_npm(args: &[&str], work_dir: &Path, output: &str, hash: u64) -> io::Result<()> {
+    let (stamp, hash) = (work_dir.join(output).join(".inputs"), hash.to_string());
     match fs::read_to_string(&stamp) {
-        Ok(known) if known == hash => return Ok(()),
+        Ok(stored_hash) if stored_hash == hash => return Ok(()),
         Ok(_) => fs::remove_file(&stamp)?,
         Err(_) => {}
     }
     // Cargo reads standard output as instructions.
     let status = Command::new("npm")
         .args(args)
-        .current_dir(work)
+        .current_dir(work_dir)
         .env("NODE_ENV", "production")
         .stdin(Stdio::null())
         .stdout(io::stderr())
@@ -152,13 +152,13 @@ fn npm(args: &[&str], work: &Path, output: &str, hash: u64) -> io::Result<()> {
 }
 
 /// Lists the files at or below `path`, sorted. All paths are relative to `root`.
-fn files(root: &Path, path: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_files(root: &Path, path: &Path) -> io::Result<Vec<PathBuf>> {
     if !root.join(path).is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     let mut found = Vec::new();
     for entry in fs::read_dir(root.join(path))? {
-        found.extend(files(root, &path.join(entry?.file_name()))?);
+        found.extend(list_files(root, &path.join(entry?.file_name()))?);
     }
     found.sort();
     Ok(found)

@@ -1,7 +1,7 @@
-//! The `deliveries` duty, which runs on the node that holds the lease of that name.
+//! The `deliveries` duty: advances dispatches (operators' instructions to agents) and their deliveries (one per agent).
 //!
-//! It expands selector dispatches, expires overdue deliveries, and finishes deliveries whose
-//! sending node has failed.
+//! It runs on the node that holds the lease of that name. It creates the deliveries of dispatches that have a selector,
+//! expires overdue deliveries, and finishes deliveries whose sending node has failed.
 
 mod bulk;
 
@@ -21,7 +21,7 @@ use crate::duties::leases::LeaseGuard;
 const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
 
 /// The maximum number of deliveries expired per log entry.
-const EXPIRED_MAX: u16 = 256;
+const EXPIRED_PER_ENTRY_MAX: u16 = 256;
 
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
@@ -44,7 +44,7 @@ pub async fn perform(lease: LeaseGuard) {
     }
 }
 
-/// Expands all selector dispatches, one entry at a time. Returns `false` on failure.
+/// Creates the deliveries of all dispatches with a selector, one log entry at a time. Returns `false` on failure.
 async fn expand(lease: &LeaseGuard) -> bool {
     loop {
         let view = lease.server().consensus.view();
@@ -74,7 +74,9 @@ async fn expire(lease: &LeaseGuard) {
         if next_ms.is_none_or(|due_ms| due_ms > now_ms) {
             return;
         }
-        let step = Proposal::ExpireDeliveries { limit: EXPIRED_MAX };
+        let step = Proposal::ExpireDeliveries {
+            limit: EXPIRED_PER_ENTRY_MAX,
+        };
         match lease.propose(step).await {
             Ok(committed)
                 if matches!(committed.outcome, Outcome::Deliveries { more: true, .. }) => {}
@@ -87,9 +89,9 @@ async fn expire(lease: &LeaseGuard) {
     }
 }
 
-/// Finishes deliveries that were sent in an epoch that has ended. Returns `false` on failure.
+/// Finishes deliveries whose sending node has died or registered again since it sent them. Returns `false` on failure.
 ///
-/// A restart has an unknown outcome and is never resent. The outcome of a push follows from the
+/// A restart has an unknown outcome and is never resent. The outcome of a configuration push is inferred from the
 /// agent's last report.
 async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     let server = lease.server();
@@ -118,6 +120,7 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     }
 }
 
+/// Returns the state changes that finish the deliveries in `sent` whose sender is gone, at most `MARKS_MAX`.
 fn orphaned_marks(
     fleet: &Fleet,
     sent: impl Iterator<Item = (DispatchId, InstanceUid)>,

@@ -1,7 +1,9 @@
 //! Exports audit records and finished deliveries from the fleet to Postgres.
 //!
-//! One node does this under a lease, whose fence Postgres checks too. Retention waits for the
-//! export.
+//! Only the node that holds the lease exports. Postgres checks the lease's fence, a number that grows with each new
+//! holder, and so rejects writes from a former holder. Retention waits for the export before it deletes data.
+//!
+//! Rows are stored under a lineage: the random ID of one continuous history, which changes when a cluster is restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::{Action, Delivery, Dispatch, DispatchState};
-use ampora_storage::postgres::envelopes::{Envelope, write_envelopes};
+use ampora_storage::postgres::envelopes::{FinishedDelivery, write_envelopes};
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::{CursorMove, Error, audit, cursor, lineage};
 
@@ -23,10 +25,10 @@ use crate::view::names::{delivery_error, delivery_state};
 /// The interval between export passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Audit records per transaction. Each is read from the store.
-const RECORDS_MAX: u64 = 256;
+/// The maximum number of audit records per transaction. Each is read from the store.
+const AUDIT_RECORDS_MAX: u64 = 256;
 
-/// Deliveries per transaction.
+/// The maximum number of deliveries per transaction.
 const DELIVERIES_MAX: usize = 2_000;
 
 /// The number of deliveries examined before yielding to other tasks.
@@ -38,12 +40,12 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     let mut backoff = Backoff::new();
     let mut position = ExportPosition::default();
     loop {
-        postgres.prepared().await;
+        postgres.wait_for_schema().await;
         if !lease.holds() {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        match pass(&lease, &postgres, &mut position).await {
+        match export_pending(&lease, &postgres, &mut position).await {
             Ok(()) => {
                 postgres.report_success(PostgresTask::AuditExport);
                 backoff.reset();
@@ -56,11 +58,11 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
             }
             Err(error) => {
                 postgres.report_failure(PostgresTask::AuditExport, error.reason());
-                // Reload the cursors: a failed write may have succeeded, and a successful one may
-                // be lost.
+                // Reload the cursors, because a write that returned an error may have been committed, and Postgres may
+                // have lost a write that it confirmed.
                 position = ExportPosition {
-                    fleet: position.fleet,
-                    overdue: position.overdue,
+                    fleet_lineage: position.fleet_lineage,
+                    last_dropped_seq: position.last_dropped_seq,
                     ..ExportPosition::default()
                 };
                 tokio::time::sleep(backoff.next_delay()).await;
@@ -73,38 +75,38 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
 #[derive(Debug, Default)]
 struct ExportPosition {
     /// The lineage of the fleet.
-    fleet: u128,
+    fleet_lineage: u128,
     /// The lineage under which rows are written; `None` until it is loaded.
     lineage: Option<u128>,
-    /// The audit cursor; `None` until it is loaded.
+    /// The sequence number of the last exported audit record; `None` until it is loaded.
     audit: Option<u64>,
     /// The last audit record that was counted as deleted before it could be exported.
-    overdue: u64,
+    last_dropped_seq: u64,
     deliveries: Option<ExportedDeliveries>,
 }
 
 /// Exports everything that is currently pending.
-async fn pass(
+async fn export_pending(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,
     position: &mut ExportPosition,
 ) -> Result<(), Error> {
     let fence = lease.for_postgres();
     let fleet_lineage = fence.lineage;
-    if position.fleet != fleet_lineage {
+    if position.fleet_lineage != fleet_lineage {
         *position = ExportPosition {
-            fleet: fleet_lineage,
+            fleet_lineage,
             ..ExportPosition::default()
         };
     }
     let lineage = match position.lineage {
         Some(lineage) => lineage,
-        None => lineage_of(lease, postgres, fleet_lineage).await?,
+        None => resolve_lineage(lease, postgres, fleet_lineage).await?,
     };
     position.lineage = Some(lineage);
     let fence = LeaseFence { lineage, ..fence };
-    while lease.holds() && audit_step(lease, postgres, fence, position).await? {}
-    while lease.holds() && deliveries_step(lease, postgres, fence, position).await? {}
+    while lease.holds() && export_audit_batch(lease, postgres, fence, position).await? {}
+    while lease.holds() && export_delivery_batch(lease, postgres, fence, position).await? {}
     Ok(())
 }
 
@@ -112,7 +114,7 @@ async fn pass(
 ///
 /// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
 /// it, which means that an older disk was restored.
-async fn lineage_of(
+async fn resolve_lineage(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,
     fleet_lineage: u128,
@@ -152,7 +154,7 @@ async fn lineage_of(
 }
 
 /// Exports the next audit records. Returns `false` if there are none.
-async fn audit_step(
+async fn export_audit_batch(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,
     lease_fence: LeaseFence,
@@ -172,13 +174,14 @@ async fn audit_step(
     let first = (exported_seq + 1).max(head.first);
     if exported_seq > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
-        DropReason::Overdue.count((first - 1).saturating_sub(exported_seq.max(position.overdue)));
-        position.overdue = position.overdue.max(first - 1);
+        DropReason::Overdue
+            .count((first - 1).saturating_sub(exported_seq.max(position.last_dropped_seq)));
+        position.last_dropped_seq = position.last_dropped_seq.max(first - 1);
     }
     if first > head.last {
         return Ok(false);
     }
-    let last = head.last.min(first + RECORDS_MAX - 1);
+    let last = head.last.min(first + AUDIT_RECORDS_MAX - 1);
     let mut records = Vec::new();
     let mut damaged = 0;
     for (seq, read) in (first..=last).zip(consensus.read_audit(first..=last).await) {
@@ -203,7 +206,7 @@ async fn audit_step(
 }
 
 /// Exports the next finished deliveries. Returns `false` if there are none.
-async fn deliveries_step(
+async fn export_delivery_batch(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,
     lease_fence: LeaseFence,
@@ -235,18 +238,18 @@ async fn deliveries_step(
     Ok(true)
 }
 
-/// Tracks exported deliveries. Dispatches up to `upto` are completely exported; `beyond` lists the exported
+/// Tracks exported deliveries. Dispatches up to `upto` are completely exported; `partly_exported` lists the exported
 /// deliveries of later dispatches.
 #[derive(Debug)]
 struct ExportedDeliveries {
     upto: DispatchId,
-    beyond: BTreeMap<DispatchId, BTreeSet<InstanceUid>>,
+    partly_exported: BTreeMap<DispatchId, BTreeSet<InstanceUid>>,
 }
 
 /// The deliveries for one transaction.
 #[derive(Debug, Default)]
 struct DeliveryBatch {
-    envelopes: Vec<Envelope>,
+    envelopes: Vec<FinishedDelivery>,
     /// The last dispatch that is completely exported after this batch.
     upto: DispatchId,
 }
@@ -261,7 +264,7 @@ impl ExportedDeliveries {
     fn after(upto: DispatchId) -> Self {
         Self {
             upto,
-            beyond: BTreeMap::new(),
+            partly_exported: BTreeMap::new(),
         }
     }
 
@@ -280,7 +283,7 @@ impl ExportedDeliveries {
         // Retired dispatches have no deliveries left, so gaps in the IDs count as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
-            let exported = self.beyond.get(&dispatch.id).unwrap_or(&empty);
+            let exported = self.partly_exported.get(&dispatch.id).unwrap_or(&empty);
             let is_complete = self.collect(fleet, dispatch, exported, &mut batch).await;
             is_contiguous &= is_complete && matches!(dispatch.state, DispatchState::Done { .. });
             if is_contiguous {
@@ -326,18 +329,20 @@ impl ExportedDeliveries {
 
     fn record_written(&mut self, batch: DeliveryBatch) {
         for envelope in batch.envelopes {
-            let exported = self.beyond.entry(envelope.dispatch).or_default();
+            let exported = self.partly_exported.entry(envelope.dispatch).or_default();
             exported.insert(envelope.agent);
         }
         self.upto = batch.upto;
-        self.beyond = self.beyond.split_off(&DispatchId(batch.upto.0 + 1));
+        self.partly_exported = self
+            .partly_exported
+            .split_off(&DispatchId(batch.upto.0 + 1));
     }
 }
 
 /// Converts a delivery into its row; `None` if it has not finished.
-fn envelope(dispatch: &Dispatch, delivery: &Delivery) -> Option<Envelope> {
+fn envelope(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> {
     let finished_ms = delivery.finished_ms?;
-    Some(Envelope {
+    Some(FinishedDelivery {
         dispatch: dispatch.id,
         agent: delivery.agent,
         action: match &dispatch.action {

@@ -1,7 +1,7 @@
-//! Named leases, which let one node at a time perform a duty.
+//! Named leases, which let one node at a time perform a duty (a cluster-wide background task).
 //!
-//! The holder checks its lease before each step. Its proposals carry a fence that the fleet rejects
-//! once the lease has a new holder, so a former holder cannot write.
+//! The holder checks its lease before each step. Its proposals carry a fence, a number that grows with each new holder.
+//! The fleet rejects proposals with an outdated fence, so a former holder cannot write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::telemetry::names;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a failed attempt to acquire a lease.
-const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The feature level that introduced leases.
 const LEASES_LEVEL: u16 = 2;
@@ -47,7 +47,7 @@ pub const HISTORY_RETENTION: &str = "history-retention";
 pub struct LeaseGuard {
     server: Arc<AgentServer>,
     name: &'static str,
-    /// `None` below the feature level of leases, where the fleet has only one node.
+    /// `None` if the cluster's feature level predates leases. Such a cluster has only one node.
     fence: Option<Fence>,
     epoch: Epoch,
     /// Cancelled when the fleet rejects a proposal because the lease is stale.
@@ -60,7 +60,7 @@ impl LeaseGuard {
         &self.server
     }
 
-    /// Returns the fence, or `None` below the feature level of leases.
+    /// Returns the fence, or `None` if the cluster's feature level predates leases.
     pub fn fence(&self) -> Option<Fence> {
         self.fence
     }
@@ -77,7 +77,7 @@ impl LeaseGuard {
 
     /// Returns whether this node may still act under the lease.
     pub fn holds(&self) -> bool {
-        // A guard without a fence is void as soon as the fleet supports leases.
+        // A guard without a fence becomes invalid as soon as the fleet supports leases.
         let is_valid =
             self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
@@ -120,7 +120,7 @@ impl LeaseGuard {
     }
 
     /// Waits until the lease is permanently lost.
-    async fn lost(&self) {
+    async fn wait_until_lost(&self) {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -138,8 +138,9 @@ impl LeaseGuard {
     }
 }
 
-/// Acquires the lease whenever possible and runs `duty` while it is held, until `stop`. After the
-/// holder fails, other nodes must wait for `lock_delay`.
+/// Acquires the lease whenever possible and runs `duty` while it is held, until `stop` is cancelled.
+///
+/// If the holder fails, other nodes must wait for `lock_delay` before they can acquire the lease.
 pub async fn hold<F>(
     server: Arc<AgentServer>,
     name: &'static str,
@@ -151,7 +152,7 @@ pub async fn hold<F>(
 {
     let held_gauge = metrics::gauge!(names::LEADER_LEASE_HELD, "leader" => name);
     held_gauge.set(0.0);
-    // Prometheus sees no increase in a series that starts at 1.
+    // Create the series at 0, because Prometheus detects no increase in a series that starts at 1.
     metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(0);
     loop {
         let lease = tokio::select! {
@@ -162,12 +163,12 @@ pub async fn hold<F>(
         tracing::debug!(lease = name, fence = ?lease.fence, "acquired a lease");
         tokio::select! {
             () = duty(lease.clone()) => {}
-            () = lease.lost() => {}
+            () = lease.wait_until_lost() => {}
             () = stop.cancelled() => {}
         }
         held_gauge.set(0.0);
         if stop.is_cancelled() {
-            // The drain releases all leases in one entry.
+            // Do not release the lease here: the shutdown releases all leases of the node in one log entry.
             return;
         }
         tracing::debug!(lease = name, fence = ?lease.fence, "lost a lease");
@@ -216,7 +217,7 @@ async fn acquire(
             }
             Err(error) => tracing::debug!(lease = name, %error, "a lease request failed"),
         }
-        tokio::time::sleep(REFUSED_PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -23,14 +23,14 @@ use crate::view::reported;
 /// An event in the life of an agent. Bodies are encoded protobuf, shared with the body store.
 #[derive(Clone, Debug)]
 pub enum AgentEvent {
-    /// This node took the session.
+    /// The agent connected to this node.
     Connected {
         /// The transport of the connection.
         transport: Transport,
     },
     /// The session ended.
     Disconnected(DisconnectReason),
-    /// `ComponentHealth`.
+    /// The agent reported its health, as an encoded `ComponentHealth` message.
     Health(Bytes),
     /// The agent's description or capabilities changed.
     Description {
@@ -48,14 +48,14 @@ pub enum AgentEvent {
         /// The complete error message.
         error: Box<str>,
     },
-    /// `EffectiveConfig`.
+    /// The agent reported the configuration that it runs, as an encoded `EffectiveConfig` message.
     EffectiveConfig {
         /// SHA-256 of the body.
         hash: BodyHash,
         /// The body.
         body: Bytes,
     },
-    /// `PackageStatuses`.
+    /// The agent reported its packages, as an encoded `PackageStatuses` message.
     Packages(Bytes),
 }
 
@@ -64,7 +64,7 @@ pub enum AgentEvent {
 pub enum DisconnectReason {
     /// The agent sent a disconnect message.
     Goodbye,
-    /// The transport is gone, or polls stopped.
+    /// The connection was closed, or the agent stopped polling.
     Lost,
     /// The node stopped.
     Drained,
@@ -72,7 +72,7 @@ pub enum DisconnectReason {
     Moved,
     /// An operator deleted the agent's record.
     Forgotten,
-    /// The given owner died, and the agent has not reconnected.
+    /// The given node, which served the agent, died, and the agent has not reconnected.
     OwnerDied(NodeId),
 }
 
@@ -130,7 +130,8 @@ impl AgentEvent {
     }
 }
 
-/// Converts a pending event into its stored form and its document, if any.
+/// Converts a pending event into its stored form and its document, if any. A document is an effective configuration,
+/// stored separately under its hash.
 ///
 /// A document in `stored_documents` is not redacted again: after a rollout, many agents report the same one.
 pub fn to_stored(
@@ -192,7 +193,7 @@ fn fields(pending: &PendingEvent) -> Map<String, Value> {
             "status": status_name(*status),
             "error": redact::text(error),
         }),
-        AgentEvent::EffectiveConfig { hash, body } => effective(*hash, body),
+        AgentEvent::EffectiveConfig { hash, body } => effective_config_json(*hash, body),
         AgentEvent::Packages(body) => {
             let mut list = reported::packages(body.to_vec()).unwrap_or_default();
             redact::json(&mut list);
@@ -208,7 +209,7 @@ fn fields(pending: &PendingEvent) -> Map<String, Value> {
 fn description(description: &Description, capabilities: u64) -> Value {
     // Labels are redacted too, because history is kept for a long time.
     let labels: BTreeMap<_, _> = description
-        .whole()
+        .intact_labels()
         .map(|label| (&*label.key, redact::labelled(&label.key, &label.value)))
         .collect();
     json!({
@@ -221,7 +222,7 @@ fn description(description: &Description, capabilities: u64) -> Value {
     })
 }
 
-fn effective(hash: BodyHash, body: &Bytes) -> Value {
+fn effective_config_json(hash: BodyHash, body: &Bytes) -> Value {
     let files = reported::files(body.to_vec()).unwrap_or_default();
     let files: Vec<_> = files
         .into_iter()
@@ -238,7 +239,7 @@ fn effective(hash: BodyHash, body: &Bytes) -> Value {
 
 /// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
 fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
-    // An oversized body is slow to redact and would hardly shrink.
+    // An oversized body is slow to redact and would almost certainly still be too large afterwards.
     if body.len() > DOCUMENT_BYTES_MAX {
         return None;
     }
@@ -262,12 +263,12 @@ fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
 }
 
 /// The limits for long strings, tried in order until the event fits.
-const SHORTENED_BYTES: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
+const STRING_LIMITS: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
 
 /// Serializes an event within the size limit: first shortens long strings, then drops the largest
 /// fields.
 fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
-    let mut limits = SHORTENED_BYTES.iter();
+    let mut limits = STRING_LIMITS.iter();
     loop {
         let object = Value::Object(std::mem::take(&mut fields));
         let serialized = object.to_string();

@@ -13,13 +13,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::event::AgentEvent;
 use crate::telemetry::history::DropReason;
 
-/// The maximum number of queued events: a few seconds of a reconnect storm.
+/// The maximum number of queued events: enough for a few seconds in which many agents reconnect at once.
 const EVENTS_MAX: usize = 16_384;
 
 /// The maximum size of all queued events.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The maximum size of events held outside the queue while their claims are pending.
+/// The maximum size of the events that are held outside the queue until this node's ownership of their agent is
+/// confirmed.
 const RESERVED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The overhead of an event, in addition to its payload.
@@ -32,7 +33,7 @@ pub struct PendingEvent {
     pub at_ms: u64,
     /// The agent.
     pub agent: InstanceUid,
-    /// The fence of the agent's session.
+    /// The fence of the agent's session: a number that grows each time a node takes ownership of the agent.
     pub fence: Fence,
     /// The event itself.
     pub event: AgentEvent,
@@ -48,7 +49,7 @@ struct SharedQueue {
     wake: Condvar,
     reserved_bytes: Mutex<usize>,
     /// Cancelled when the writer has stopped.
-    written: CancellationToken,
+    writer_stopped: CancellationToken,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +57,7 @@ struct QueueState {
     events: VecDeque<PendingEvent>,
     bytes: usize,
     /// The queue length at which the writer is woken.
-    wanted: usize,
+    wake_at_len: usize,
     closed: bool,
 }
 
@@ -73,7 +74,7 @@ impl Drop for EventReservation {
     }
 }
 
-fn cost(event: &AgentEvent) -> usize {
+fn memory_size(event: &AgentEvent) -> usize {
     EVENT_OVERHEAD_BYTES + event.bytes()
 }
 
@@ -86,31 +87,31 @@ impl HistoryQueue {
     /// Queues an event, or counts it as dropped if the queue is full or closed.
     pub fn push(&self, pending: PendingEvent) {
         let Some(shared) = &self.0 else { return };
-        let bytes = cost(&pending.event);
+        let bytes = memory_size(&pending.event);
         let mut state = shared.state.lock();
-        let dropped = if state.closed {
+        let drop_reason = if state.closed {
             DropReason::Stopped
         } else if state.events.len() >= EVENTS_MAX || state.bytes + bytes > BYTES_MAX {
             DropReason::QueueFull
         } else {
             state.bytes += bytes;
             state.events.push_back(pending);
-            let is_wanted = state.events.len() >= state.wanted;
+            let should_wake = state.events.len() >= state.wake_at_len;
             drop(state);
-            if is_wanted {
+            if should_wake {
                 shared.wake.notify_one();
             }
             return;
         };
         drop(state);
-        dropped.count(1);
+        drop_reason.count(1);
     }
 
     /// Reserves memory for an event that is queued later. At the limit, counts it as dropped and
     /// returns `None`.
     pub fn reserve(&self, event: &AgentEvent) -> Option<EventReservation> {
         let shared = self.0.as_ref()?;
-        let bytes = cost(event);
+        let bytes = memory_size(event);
         let mut reserved = shared.reserved_bytes.lock();
         if *reserved + bytes > RESERVED_BYTES_MAX {
             drop(reserved);
@@ -134,16 +135,16 @@ impl HistoryQueue {
     }
 
     /// Waits until the writer has stopped.
-    pub async fn written(&self) {
+    pub async fn wait_for_writer(&self) {
         if let Some(shared) = &self.0 {
-            shared.written.cancelled().await;
+            shared.writer_stopped.cancelled().await;
         }
     }
 
     /// Returns the guard that the writer holds while it runs.
-    pub(super) fn writing(&self) -> Option<DropGuard> {
+    pub(super) fn writer_guard(&self) -> Option<DropGuard> {
         let shared = self.0.as_ref()?;
-        Some(shared.written.clone().drop_guard())
+        Some(shared.writer_stopped.clone().drop_guard())
     }
 
     /// Waits up to `timeout` for an event. Returns `false` if the queue is closed and empty.
@@ -151,15 +152,15 @@ impl HistoryQueue {
         self.gather(1, timeout)
     }
 
-    /// Waits up to `timeout` for `wanted` events. Returns `false` if the queue is closed and
+    /// Waits up to `timeout` for `wake_at_len` events. Returns `false` if the queue is closed and
     /// empty.
-    pub(super) fn gather(&self, wanted: usize, timeout: Duration) -> bool {
+    pub(super) fn gather(&self, wake_at_len: usize, timeout: Duration) -> bool {
         let Some(shared) = &self.0 else { return false };
         let mut state = shared.state.lock();
-        state.wanted = wanted;
+        state.wake_at_len = wake_at_len;
         shared.wake.wait_while_for(
             &mut state,
-            |state| !state.closed && state.events.len() < wanted,
+            |state| !state.closed && state.events.len() < wake_at_len,
             timeout,
         );
         !(state.closed && state.events.is_empty())
@@ -175,7 +176,7 @@ impl HistoryQueue {
         let batch: Vec<_> = state.events.drain(..count).collect();
         state.bytes -= batch
             .iter()
-            .map(|pending| cost(&pending.event))
+            .map(|pending| memory_size(&pending.event))
             .sum::<usize>();
         batch
     }

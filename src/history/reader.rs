@@ -1,4 +1,6 @@
 //! Answers history queries by merging the spools of all nodes with Postgres, if it is configured.
+//!
+//! A spool is the set of files in which a node stores the events that it has recorded.
 
 use std::io;
 use std::sync::Arc;
@@ -70,7 +72,7 @@ pub struct HistoryReader {
     /// Postgres, if it is configured.
     pub external: Option<PostgresHandle>,
     /// The error, if the Postgres configuration is unusable.
-    pub broken: Option<String>,
+    pub postgres_config_error: Option<String>,
 }
 
 impl HistoryReader {
@@ -78,7 +80,7 @@ impl HistoryReader {
     pub fn last_error(&self) -> Option<String> {
         let postgres = self.external.as_ref();
         let last_error = postgres.and_then(PostgresHandle::last_error);
-        last_error.or_else(|| self.broken.clone())
+        last_error.or_else(|| self.postgres_config_error.clone())
     }
 
     /// Reads a page from this node's spool.
@@ -179,7 +181,7 @@ impl HistoryReader {
 
     /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
     async fn read_postgres(&self, query: &Query) -> Option<Result<(PartialPage, bool), String>> {
-        if let Some(reason) = &self.broken {
+        if let Some(reason) = &self.postgres_config_error {
             return Some(Err(reason.clone()));
         }
         let postgres = self.external.as_ref()?;
@@ -194,7 +196,7 @@ impl HistoryReader {
             Ok((items, reader.is_fresh))
         };
         let result = with_timeout(lookup).await;
-        Some(result.map(|(items, is_fresh)| (PartialPage::of(items, limit), is_fresh)))
+        Some(result.map(|(items, is_fresh)| (PartialPage::new(items, limit), is_fresh)))
     }
 
     /// Reads a page of the fleet as it was at `at_ms`.

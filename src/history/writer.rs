@@ -1,4 +1,5 @@
-//! The thread that appends queued events to the spool, with one flush per group.
+//! The thread that appends queued events to the spool (the node's history files). Events are written in groups that
+//! share one flush.
 //!
 //! It stops once the queue is closed and drained. If the spool fails, the affected events are
 //! counted as dropped and the writer continues.
@@ -18,7 +19,7 @@ use super::queue::{HistoryQueue, PendingEvent};
 use crate::telemetry::history::{self as counted, DropReason};
 use crate::telemetry::names;
 
-/// The maximum number of events per flush. The first waits up to [`GROUP_WAIT`] for the others.
+/// The maximum number of events per flush. After the first event, the writer waits up to [`GROUP_WAIT`] for more.
 const GROUP_EVENTS: usize = 1_000;
 const GROUP_WAIT: Duration = Duration::from_millis(100);
 
@@ -26,10 +27,10 @@ const GROUP_WAIT: Duration = Duration::from_millis(100);
 const GROUP_BYTES: usize = 1024 * 1024;
 
 /// The interval at which a spool that is not full is trimmed.
-const UPKEEP_PERIOD_MS: u64 = 2_000;
+const TRIM_PERIOD_MS: u64 = 2_000;
 
 /// The maximum number of trim steps before the writer returns to new events.
-const UPKEEP_STEPS: u32 = 64;
+const TRIM_STEPS_MAX: u32 = 64;
 
 /// The storage to which events are written.
 pub trait EventSink: Send + Sync + 'static {
@@ -59,7 +60,7 @@ pub trait EventSink: Send + Sync + 'static {
     fn bytes(&self) -> u64;
 
     /// Whether the sink is the final storage rather than a buffer for Postgres.
-    fn is_history(&self) -> bool;
+    fn is_final_storage(&self) -> bool;
 }
 
 /// The result of one trim step.
@@ -84,7 +85,7 @@ impl FlushWatch {
     }
 
     /// Waits for newly flushed events. Returns `false` if the writer has stopped.
-    pub async fn more(&mut self) -> bool {
+    pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 }
@@ -102,7 +103,7 @@ pub fn start(
     std::thread::Builder::new()
         .name("history".to_owned())
         .spawn(move || {
-            let _writing = writer.queue.writing();
+            let _guard = writer.queue.writer_guard();
             writer.run();
         })?;
     Ok(flushed)
@@ -114,9 +115,9 @@ struct HistoryWriter {
     clock: Arc<dyn Clock>,
     flushed: watch::Sender<u64>,
     /// Wall and boot time at startup, used so that a clock jump does not expire events.
-    began_ms: (u64, u64),
+    started_ms: (u64, u64),
     /// Boot time of the next trim.
-    upkeep_ms: u64,
+    next_trim_ms: u64,
     /// The number of events passed to the spool since the last flush.
     unflushed_events: u64,
     /// Whether an append has succeeded since the last flush.
@@ -135,8 +136,8 @@ impl HistoryWriter {
         let writer = Self {
             queue,
             sink,
-            began_ms: (clock.wall_ms(), clock.boot_ms()),
-            upkeep_ms: clock.boot_ms() + UPKEEP_PERIOD_MS,
+            started_ms: (clock.wall_ms(), clock.boot_ms()),
+            next_trim_ms: clock.boot_ms() + TRIM_PERIOD_MS,
             clock,
             flushed,
             unflushed_events: 0,
@@ -147,17 +148,17 @@ impl HistoryWriter {
     }
 
     fn run(mut self) {
-        self.upkeep();
-        while self.queue.wait(Duration::from_millis(UPKEEP_PERIOD_MS)) {
+        self.trim();
+        while self.queue.wait(Duration::from_millis(TRIM_PERIOD_MS)) {
             self.queue.gather(GROUP_EVENTS, GROUP_WAIT);
             let events = self.queue.take(GROUP_EVENTS);
             if !events.is_empty() {
                 self.write(&events);
             }
             let now_ms = self.clock.boot_ms();
-            if now_ms >= self.upkeep_ms {
-                self.upkeep_ms = now_ms + UPKEEP_PERIOD_MS;
-                self.upkeep();
+            if now_ms >= self.next_trim_ms {
+                self.next_trim_ms = now_ms + TRIM_PERIOD_MS;
+                self.trim();
             }
         }
     }
@@ -188,16 +189,16 @@ impl HistoryWriter {
             Err(error) => self.log_failure(&error),
         }
         if self.sink.is_full() {
-            self.upkeep();
+            self.trim();
         }
     }
 
-    /// Accounts for a flush up to `number`. Events that got no number are counted as dropped.
+    /// Accounts for a flush up to `number`. Events that were passed to the spool but not stored are counted as dropped.
     fn record_flush(&mut self, number: u64) {
         let written = number.saturating_sub(*self.flushed.borrow());
         let dropped = self.unflushed_events.saturating_sub(written);
         self.unflushed_events = 0;
-        if self.sink.is_history() {
+        if self.sink.is_final_storage() {
             counted::written(written);
         }
         DropReason::SpoolFailed.count(dropped);
@@ -212,11 +213,11 @@ impl HistoryWriter {
         }
     }
 
-    fn upkeep(&mut self) {
-        let (wall_ms, boot_ms) = self.began_ms;
-        let passed_ms = self.clock.boot_ms().saturating_sub(boot_ms);
-        let wall_ms = self.clock.wall_ms().min(wall_ms.saturating_add(passed_ms));
-        for _ in 0..UPKEEP_STEPS {
+    fn trim(&mut self) {
+        let (wall_ms, boot_ms) = self.started_ms;
+        let elapsed_ms = self.clock.boot_ms().saturating_sub(boot_ms);
+        let wall_ms = self.clock.wall_ms().min(wall_ms.saturating_add(elapsed_ms));
+        for _ in 0..TRIM_STEPS_MAX {
             match self.sink.trim(wall_ms) {
                 Ok(trimmed) => {
                     DropReason::Collapsed.count(trimmed.collapsed);

@@ -1,7 +1,7 @@
 //! The live state of the fleet as operators see it: an index of all agents, queries over it, and the event stream.
 //!
 //! Each node derives all of this from its own copy of the fleet, by comparing one published state with a later one.
-//! `apply` never waits for it. See `docs/adr/2026-12-24-live-view.md`.
+//! Applying log entries never waits for this work. See `docs/adr/2026-12-24-live-view.md`.
 
 pub(crate) mod events;
 pub(crate) mod index;

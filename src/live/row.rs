@@ -25,7 +25,7 @@ pub(crate) struct AgentRow {
     health: Option<RowHealth>,
     config: RowConfig,
     group: Option<Arc<str>>,
-    /// The labels that the parameter `labels` names. A server label hides a reported one.
+    /// The labels requested with the `labels` parameter. A server label overrides a reported label with the same key.
     pub(crate) labels: BTreeMap<String, String>,
     last_change: String,
     /// The time of the agent's last message. Absent in events.

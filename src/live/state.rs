@@ -38,7 +38,7 @@ named_enum! {
     AgentState {
         /// The agent has a valid session.
         Connected = "connected",
-        /// The agent is silent, or expected on another node.
+        /// The agent has stopped sending messages, or has lost its node and is expected to reconnect.
         Stale = "stale",
         /// The agent has left, or has been stale for too long.
         Disconnected = "disconnected",
@@ -46,7 +46,8 @@ named_enum! {
 }
 
 named_enum! {
-    /// State and health of an agent in one word, worst first: the values of the filter key `state`.
+    /// The combined state and health of an agent, ordered from worst to best. These are the values of the filter key
+    /// `state`.
     Condition {
         Unhealthy = "unhealthy",
         Stale = "stale",
@@ -68,7 +69,7 @@ named_enum! {
         Applying = "applying",
         /// The rollout has not reached the agent yet.
         Waiting = "waiting",
-        /// The agent gets the desired version when it returns.
+        /// The agent is not connected. It is offered the desired version when it reconnects.
         Offline = "offline",
         /// The agent does not accept remote configuration.
         NoCapability = "no_capability",
@@ -113,7 +114,7 @@ impl StateContext {
         }
     }
 
-    /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected back.
+    /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected to reconnect.
     fn ownerless_ms(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         let Some(session) = record.session else {
             let released = record.released?;

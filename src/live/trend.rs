@@ -12,7 +12,7 @@ const MINUTES_KEPT: u64 = 24 * 60;
 /// The number of points in a full trend: one for each quarter of an hour.
 const POINTS: u64 = 96;
 
-/// Numbers of agents at one time.
+/// The number of agents in each condition at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HealthSample {
     pub(crate) healthy: usize,
@@ -20,7 +20,7 @@ pub(crate) struct HealthSample {
     pub(crate) disconnected: usize,
 }
 
-/// Numbers of agents at the end of the worst minute of a period.
+/// The agent counts for a period, taken from the minute with the most unhealthy and disconnected agents.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct TrendPoint {
     /// The beginning of the period.
@@ -38,7 +38,7 @@ impl Trend {
     pub(crate) fn record(&mut self, wall_ms: u64, sample: HealthSample) {
         let now = wall_ms / MINUTE_MS;
         if self.0.insert(now, sample).is_none() {
-            // Samples lie in the future if the clock was set back.
+            // Remove expired samples, and samples from the future, which exist if the clock was set back.
             self.0
                 .retain(|minute, _| *minute <= now && now - minute < MINUTES_KEPT);
         }

@@ -19,7 +19,7 @@ use crate::config::IpNetwork;
 use crate::telemetry::names;
 
 /// The first byte of a TLS handshake record.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The response to a malformed PROXY header.
 const BAD_PROXY_HEADER: &str = "the PROXY header cannot be read\n";
@@ -29,7 +29,7 @@ const TLS_REQUIRED: &str = "this port speaks TLS: use https:// or wss://\n";
 
 /// Returns whether `bytes` start a TLS handshake.
 pub fn begins_tls(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&HANDSHAKE)
+    bytes.first() == Some(&TLS_HANDSHAKE_BYTE)
 }
 
 /// Prepares the connections of one listener for HTTP.
@@ -37,7 +37,7 @@ pub fn begins_tls(bytes: &[u8]) -> bool {
 pub struct ConnectionAcceptor {
     listener: &'static str,
     certificates: Option<Arc<Certificates>>,
-    trusted: Arc<[IpNetwork]>,
+    trusted_proxies: Arc<[IpNetwork]>,
 }
 
 /// A connection that is ready for HTTP.
@@ -95,7 +95,7 @@ impl ConnectionAcceptor {
     pub fn new(
         listener: &'static str,
         certificates: Option<Arc<Certificates>>,
-        trusted: &[IpNetwork],
+        trusted_proxies: &[IpNetwork],
     ) -> Self {
         if certificates.is_some() {
             metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => listener).absolute(0);
@@ -103,7 +103,7 @@ impl ConnectionAcceptor {
         Self {
             listener,
             certificates,
-            trusted: trusted.into(),
+            trusted_proxies: trusted_proxies.into(),
         }
     }
 
@@ -124,7 +124,9 @@ impl ConnectionAcceptor {
 
     /// Returns `true` if the address belongs to a trusted proxy.
     pub fn is_trusted(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|network| network.contains(address))
+        self.trusted_proxies
+            .iter()
+            .any(|network| network.contains(address))
     }
 
     /// Reads the PROXY header and performs the TLS handshake, where they apply.
@@ -159,7 +161,7 @@ impl ConnectionAcceptor {
             socket.read_ahead(1).await.map_err(AcceptError::Closed)?;
         }
         if !begins_tls(socket.ahead()) {
-            refuse(&mut socket, TLS_REQUIRED).await;
+            send_bad_request(&mut socket, TLS_REQUIRED).await;
             return Err(AcceptError::NotTls);
         }
         let handshake = tls_handshake(socket, certificates, || has_capacity(client)).await;
@@ -212,7 +214,7 @@ async fn read_proxy_header(socket: &mut PeekableTcp) -> Result<Option<IpAddr>, A
                 read.map_err(AcceptError::Closed)?;
             }
             ProxyHeader::Malformed => {
-                refuse(socket, BAD_PROXY_HEADER).await;
+                send_bad_request(socket, BAD_PROXY_HEADER).await;
                 return Err(AcceptError::ProxyHeader);
             }
         }
@@ -220,7 +222,7 @@ async fn read_proxy_header(socket: &mut PeekableTcp) -> Result<Option<IpAddr>, A
 }
 
 /// Sends a plaintext 400 response and closes the connection.
-async fn refuse(socket: &mut PeekableTcp, why: &str) {
+async fn send_bad_request(socket: &mut PeekableTcp, why: &str) {
     let length = why.len();
     let response = format!(
         "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\

@@ -35,29 +35,29 @@ pub struct Certificates {
     current: ArcSwap<ServerConfig>,
     state: Mutex<ReloadState>,
     /// Separate from `state`, which is locked while files are read, so that health checks never wait for a disk.
-    dates: Mutex<Dates>,
+    validity_state: Mutex<ValidityState>,
 }
 
 /// The results of previous checks of the files.
 #[derive(Debug)]
 struct ReloadState {
     /// The fingerprint of the contents in use.
-    used: [u8; 32],
+    active_fingerprint: [u8; 32],
     /// The fingerprint at the last check. New contents are loaded only when two checks agree,
     /// because the files may be written one after the other.
-    last: [u8; 32],
+    last_fingerprint: [u8; 32],
     /// The fingerprint of invalid contents, so that the error is logged once.
     refused: Option<[u8; 32]>,
     /// The number of consecutive checks that could not read the files.
-    unreadable: u32,
+    failed_reads: u32,
 }
 
 /// The validity period of the certificates in use.
 #[derive(Debug)]
-struct Dates {
+struct ValidityState {
     validity: Validity,
     /// The last validity warning and its wall time.
-    warned: Option<(DateProblem, u64)>,
+    last_warning: Option<(DateProblem, u64)>,
 }
 
 /// The result of checking the files.
@@ -66,7 +66,7 @@ enum ReloadResult {
     /// The files have not changed.
     Unchanged,
     /// The files may still be changing.
-    Unsettled,
+    Unstable,
     /// The new contents are in use.
     Loaded,
     /// The new contents cannot be used.
@@ -84,20 +84,20 @@ impl Certificates {
         };
         let contents = files.read()?;
         let (settings, validity) = files.settings(&contents)?;
-        let used = contents.fingerprint();
+        let active_fingerprint = contents.fingerprint();
         let this = Self {
             listener,
             files,
             current: ArcSwap::from_pointee(settings),
             state: Mutex::new(ReloadState {
-                used,
-                last: used,
+                active_fingerprint,
+                last_fingerprint: active_fingerprint,
                 refused: None,
-                unreadable: 0,
+                failed_reads: 0,
             }),
-            dates: Mutex::new(Dates {
+            validity_state: Mutex::new(ValidityState {
                 validity,
-                warned: None,
+                last_warning: None,
             }),
         };
         this.warn(SystemClock.wall_ms());
@@ -111,7 +111,7 @@ impl Certificates {
 
     /// Checks the files periodically and on SIGHUP, until `tasks` is stopped.
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
-        let validity = self.dates.lock().validity;
+        let validity = self.validity_state.lock().validity;
         self.record_expiry(validity);
         for result in ["reloaded", "refused"] {
             metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
@@ -151,28 +151,29 @@ impl Certificates {
             Ok(contents) => contents,
             Err(error) => {
                 // A file may be missing briefly while it is replaced.
+                // The error is logged once, at the second consecutive failure. A forced reload logs it immediately.
                 let failures = if force {
                     2
                 } else {
-                    state.unreadable.saturating_add(1)
+                    state.failed_reads.saturating_add(1)
                 };
-                state.unreadable = failures;
+                state.failed_reads = failures;
                 return match failures {
-                    1 => ReloadResult::Unsettled,
+                    1 => ReloadResult::Unstable,
                     2 => self.refuse(&error),
                     _ => ReloadResult::Unchanged,
                 };
             }
         };
-        state.unreadable = 0;
+        state.failed_reads = 0;
         let fingerprint = contents.fingerprint();
-        let is_settled = fingerprint == std::mem::replace(&mut state.last, fingerprint);
-        if fingerprint == state.used {
+        let is_stable = fingerprint == std::mem::replace(&mut state.last_fingerprint, fingerprint);
+        if fingerprint == state.active_fingerprint {
             state.refused = None;
             return ReloadResult::Unchanged;
         }
-        if !is_settled && !force {
-            return ReloadResult::Unsettled;
+        if !is_stable && !force {
+            return ReloadResult::Unstable;
         }
         if state.refused == Some(fingerprint) && !force {
             return ReloadResult::Unchanged;
@@ -180,10 +181,10 @@ impl Certificates {
         match self.files.settings(&contents) {
             Ok((settings, validity)) => {
                 self.current.store(Arc::new(settings));
-                (state.used, state.refused) = (fingerprint, None);
-                *self.dates.lock() = Dates {
+                (state.active_fingerprint, state.refused) = (fingerprint, None);
+                *self.validity_state.lock() = ValidityState {
                     validity,
-                    warned: None,
+                    last_warning: None,
                 };
                 self.count("reloaded");
                 tracing::info!(listener = self.listener, "new certificates are in use");
@@ -199,15 +200,15 @@ impl Certificates {
 
     fn refuse(&self, error: &TlsError) -> ReloadResult {
         self.count("refused");
-        let mut why = error.to_string();
+        let mut reason = error.to_string();
         let mut cause = std::error::Error::source(error);
         while let Some(error) = cause {
-            why.push_str(&format!(": {error}"));
+            reason.push_str(&format!(": {error}"));
             cause = error.source();
         }
         tracing::error!(
             listener = self.listener,
-            "new certificates are refused, the old ones stay in use: {why}"
+            "new certificates are refused, the old ones stay in use: {reason}"
         );
         ReloadResult::Refused
     }
@@ -228,7 +229,7 @@ impl Certificates {
 
     /// Returns the certificates' validity problem at `wall_ms`, if any, with a description.
     pub fn date_problem(&self, wall_ms: u64) -> Option<(DateProblem, String)> {
-        let validity = self.dates.lock().validity;
+        let validity = self.validity_state.lock().validity;
         let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
         let (state, date_s) = match problem {
             DateProblem::ExpiresSoon => (
@@ -253,13 +254,13 @@ impl Certificates {
     /// Logs a validity problem when it begins, and then daily. Returns the problem if it was logged.
     fn warn(&self, wall_ms: u64) -> Option<DateProblem> {
         let (problem, text) = self.date_problem(wall_ms)?;
-        let warned = &mut self.dates.lock().warned;
-        if warned.is_some_and(|(before, at_ms)| {
+        let last_warning = &mut self.validity_state.lock().last_warning;
+        if last_warning.is_some_and(|(before, at_ms)| {
             before == problem && wall_ms.abs_diff(at_ms) < WARNING_INTERVAL_MS
         }) {
             return None;
         }
-        *warned = Some((problem, wall_ms));
+        *last_warning = Some((problem, wall_ms));
         tracing::warn!("{text}");
         Some(problem)
     }

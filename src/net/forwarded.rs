@@ -13,16 +13,16 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The maximum number of entries to examine.
 const HOPS_MAX: usize = 32;
 
-/// Returns the client behind the trusted proxies, for a connection from `nearest`. A trusted proxy
-/// that gives no valid address counts as the client itself.
+/// Returns the client behind the trusted proxies, for a connection from `peer`. If a trusted proxy reports no valid
+/// address, the address of that proxy is returned.
 pub(super) fn client(
-    nearest: IpAddr,
+    peer: IpAddr,
     headers: &HeaderMap,
     is_trusted: impl Fn(IpAddr) -> bool,
 ) -> IpAddr {
     let lines = headers.get_all(FORWARDED_FOR).iter().rev();
     let hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
-    let mut client = nearest;
+    let mut client = peer;
     for hop in hops.take(HOPS_MAX) {
         if !is_trusted(client) {
             break;
@@ -55,14 +55,14 @@ mod tests {
     use super::*;
     use crate::config::IpNetwork;
 
-    fn client_of(nearest: &str, lines: &[&str]) -> String {
+    fn client_of(peer: &str, lines: &[&str]) -> String {
         let trusted: [IpNetwork; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
         let mut headers = HeaderMap::new();
         for line in lines {
             headers.append(FORWARDED_FOR, HeaderValue::from_str(line).unwrap());
         }
         let is_trusted = |address| trusted.iter().any(|network| network.contains(address));
-        client(nearest.parse().unwrap(), &headers, is_trusted).to_string()
+        client(peer.parse().unwrap(), &headers, is_trusted).to_string()
     }
 
     #[test]

@@ -21,7 +21,7 @@ const DISCARDED_BYTES_MAX: usize = 64 * 1024 * 1024;
 #[derive(Debug)]
 pub struct Linger<S> {
     stream: S,
-    end: Option<LingerState>,
+    linger: Option<LingerState>,
 }
 
 #[derive(Debug)]
@@ -33,7 +33,10 @@ struct LingerState {
 impl<S> Linger<S> {
     /// Wraps `stream`.
     pub fn new(stream: S) -> Self {
-        Self { stream, end: None }
+        Self {
+            stream,
+            linger: None,
+        }
     }
 }
 
@@ -74,23 +77,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Linger<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.end.is_none() {
+        if this.linger.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
-        let end = this.end.get_or_insert_with(|| LingerState {
+        let linger = this.linger.get_or_insert_with(|| LingerState {
             until: Box::pin(tokio::time::sleep(LINGER)),
             discarded: 0,
         });
         let mut scratch = [0; 8192];
-        while end.discarded < DISCARDED_BYTES_MAX {
+        while linger.discarded < DISCARDED_BYTES_MAX {
             let mut buf = ReadBuf::new(&mut scratch);
             match Pin::new(&mut this.stream).poll_read(cx, &mut buf) {
                 Poll::Ready(Ok(())) if !buf.filled().is_empty() => {
-                    end.discarded += buf.filled().len();
+                    linger.discarded += buf.filled().len();
                 }
                 // The peer has closed its side or is gone.
                 Poll::Ready(Ok(()) | Err(_)) => return Poll::Ready(Ok(())),
-                Poll::Pending => return end.until.as_mut().poll(cx).map(Ok),
+                Poll::Pending => return linger.until.as_mut().poll(cx).map(Ok),
             }
         }
         Poll::Ready(Ok(()))
@@ -107,18 +110,34 @@ mod tests {
 
     #[tokio::test]
     async fn the_peer_reads_the_reply_although_it_was_still_sending() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
-        let address = listener.local_addr().expect("an address");
-        let mut peer = TcpStream::connect(address).await.expect("connects");
-        let (stream, _) = listener.accept().await.expect("accepts");
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("binding should succeed");
+        let address = listener
+            .local_addr()
+            .expect("the listener should have an address");
+        let mut peer = TcpStream::connect(address)
+            .await
+            .expect("the peer should connect");
+        let (stream, _) = listener.accept().await.expect("the listener should accept");
         let mut stream = Linger::new(stream);
-        peer.write_all(&[7; 300_000]).await.expect("sends");
-        stream.write_all(b"too much").await.expect("replies");
+        peer.write_all(&[7; 300_000])
+            .await
+            .expect("the peer should send its data");
+        stream
+            .write_all(b"too much")
+            .await
+            .expect("the reply should be sent");
         let closing = Tasks::new().spawn(async move { stream.shutdown().await });
         let mut reply = Vec::new();
-        peer.read_to_end(&mut reply).await.expect("no reset");
+        peer.read_to_end(&mut reply)
+            .await
+            .expect("the connection should not be reset");
         assert_eq!(reply, b"too much");
         drop(peer);
-        closing.await.expect("no panic").expect("a clean shutdown");
+        closing
+            .await
+            .expect("the task should not panic")
+            .expect("the shutdown should succeed");
     }
 }

@@ -78,14 +78,14 @@ pub enum TlsError {
 pub(super) struct TlsFiles {
     certificate: ConfiguredFile,
     key: ConfiguredFile,
-    authorities: Option<ConfiguredFile>,
+    client_cas: Option<ConfiguredFile>,
 }
 
 /// The contents of the TLS files.
 pub(super) struct TlsFileContents {
     certificate: Vec<u8>,
     key: Vec<u8>,
-    authorities: Option<Vec<u8>>,
+    client_cas: Option<Vec<u8>>,
 }
 
 impl TlsFiles {
@@ -98,7 +98,7 @@ impl TlsFiles {
         Some(Self {
             certificate: configured_file("cert_file", tls.cert_file.as_deref()?),
             key: configured_file("key_file", tls.key_file.as_deref()?),
-            authorities: (tls.client_ca_file.as_deref())
+            client_cas: (tls.client_ca_file.as_deref())
                 .map(|path| configured_file("client_ca_file", path)),
         })
     }
@@ -108,7 +108,7 @@ impl TlsFiles {
         Ok(TlsFileContents {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
-            authorities: self.authorities.as_ref().map(read).transpose()?,
+            client_cas: self.client_cas.as_ref().map(read).transpose()?,
         })
     }
 
@@ -132,7 +132,7 @@ impl TlsFiles {
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)
             .map_err(|error| TlsError::Unusable(self.certificate.clone(), error))?;
-        let builder = match (&self.authorities, &contents.authorities) {
+        let builder = match (&self.client_cas, &contents.client_cas) {
             (Some(configured), Some(bytes)) => {
                 builder.with_client_cert_verifier(verifier(configured, bytes, provider)?)
             }
@@ -161,8 +161,8 @@ impl TlsFileContents {
     /// Returns a hash of the contents, to detect changes.
     pub(super) fn fingerprint(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
-        let authorities = self.authorities.as_deref().unwrap_or_default();
-        for part in [&self.certificate, &self.key, authorities] {
+        let client_cas = self.client_cas.as_deref().unwrap_or_default();
+        for part in [&self.certificate, &self.key, client_cas] {
             hash.update((part.len() as u64).to_be_bytes());
             hash.update(part);
         }

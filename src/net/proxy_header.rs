@@ -7,16 +7,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 pub(super) const BYTES_MAX: usize = 2048;
 
 /// The signature of version 1. No HTTP request or TLS record starts with it.
-const TEXT_START: &[u8] = b"PROXY ";
+const V1_SIGNATURE: &[u8] = b"PROXY ";
 
 /// The maximum size of a version 1 header, including CRLF.
-const TEXT_BYTES_MAX: usize = 107;
+const V1_BYTES_MAX: usize = 107;
 
 /// The signature of version 2.
-const BINARY_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
 /// The size of the fixed part of a version 2 header.
-const BINARY_HEAD: usize = 16;
+const V2_FIXED_BYTES: usize = 16;
 
 /// The result of parsing the first bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,28 +38,28 @@ pub(super) enum ProxyHeader {
 
 /// Parses the header at the start of the bytes received so far.
 pub(super) fn parse(bytes: &[u8]) -> ProxyHeader {
-    if bytes.starts_with(TEXT_START) {
+    if bytes.starts_with(V1_SIGNATURE) {
         return parse_v1(bytes);
     }
-    if bytes.starts_with(BINARY_START) {
+    if bytes.starts_with(V2_SIGNATURE) {
         return parse_v2(bytes).unwrap_or(ProxyHeader::Incomplete);
     }
-    if !bytes.is_empty() && !TEXT_START.starts_with(bytes) && !BINARY_START.starts_with(bytes) {
+    if !bytes.is_empty() && !V1_SIGNATURE.starts_with(bytes) && !V2_SIGNATURE.starts_with(bytes) {
         return ProxyHeader::Absent;
     }
     ProxyHeader::Incomplete
 }
 
 fn parse_v1(bytes: &[u8]) -> ProxyHeader {
-    let window = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
+    let window = &bytes[..bytes.len().min(V1_BYTES_MAX)];
     let Some(end) = window.windows(2).position(|pair| pair == b"\r\n") else {
-        return if bytes.len() < TEXT_BYTES_MAX {
+        return if bytes.len() < V1_BYTES_MAX {
             ProxyHeader::Incomplete
         } else {
             ProxyHeader::Malformed
         };
     };
-    let Ok(line) = std::str::from_utf8(&bytes[TEXT_START.len()..end]) else {
+    let Ok(line) = std::str::from_utf8(&bytes[V1_SIGNATURE.len()..end]) else {
         return ProxyHeader::Malformed;
     };
     let mut words = line.split(' ');
@@ -73,9 +73,9 @@ fn parse_v1(bytes: &[u8]) -> ProxyHeader {
         (Some(_) | None, _) => return ProxyHeader::Malformed,
     };
     // The destination address and both ports must follow.
-    let is_whole = family == Some("UNKNOWN") || words.count() == 3;
+    let is_complete = family == Some("UNKNOWN") || words.count() == 3;
     match client {
-        Ok(client) if is_whole => ProxyHeader::Present {
+        Ok(client) if is_complete => ProxyHeader::Present {
             bytes: end + 2,
             client,
         },
@@ -85,13 +85,14 @@ fn parse_v1(bytes: &[u8]) -> ProxyHeader {
 
 /// Parses a version 2 header. Returns `None` if it is incomplete.
 fn parse_v2(bytes: &[u8]) -> Option<ProxyHeader> {
-    let head = bytes.get(BINARY_START.len()..BINARY_HEAD)?;
+    let head = bytes.get(V2_SIGNATURE.len()..V2_FIXED_BYTES)?;
     let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
-    let end = BINARY_HEAD + length;
+    let end = V2_FIXED_BYTES + length;
     if end > BYTES_MAX {
         return Some(ProxyHeader::Malformed);
     }
-    let body = bytes.get(BINARY_HEAD..end)?;
+    let body = bytes.get(V2_FIXED_BYTES..end)?;
+    // The first byte holds the version and the command. The high half of the second holds the address family.
     let client = match (head[0], head[1] >> 4) {
         // LOCAL: the proxy's own connection.
         (0x20, _) => None,
@@ -124,7 +125,7 @@ mod tests {
     }
 
     fn version2(command: u8, family: u8, body: &[u8]) -> Vec<u8> {
-        let mut bytes = BINARY_START.to_vec();
+        let mut bytes = V2_SIGNATURE.to_vec();
         bytes.extend([command, family]);
         bytes.extend(u16::try_from(body.len()).unwrap().to_be_bytes());
         bytes.extend(body);

@@ -23,8 +23,8 @@ use super::stream::MaybeTlsStream;
 use crate::net::limits::WriteTimeout;
 use crate::tasks::Tasks;
 
-/// The maximum number of concurrent requests on an HTTP/2 connection. A proxy multiplexes the polls
-/// of many agents.
+/// The maximum number of concurrent requests on an HTTP/2 connection. The limit is high because a proxy sends the
+/// requests of many agents over one connection.
 const STREAMS_MAX: u32 = 128;
 
 /// The HTTP/2 flow control window of a stream.
@@ -40,7 +40,7 @@ const STREAM_SEND_BYTES: usize = 64 * 1024;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of consecutive `Connection: close` responses that close an HTTP/2 connection.
-const CLOSES_MAX: u32 = 32;
+const CONSECUTIVE_CLOSES_MAX: u32 = 32;
 
 /// The HTTP version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct HttpLimits {
     pub listener: &'static str,
 }
 
-/// The stream under an HTTP/1.1 connection, which an upgrade takes over.
+/// The underlying stream of an HTTP/1.1 connection. After an upgrade, the WebSocket takes ownership of it.
 pub type UpgradableStream = Linger<WriteTimeout<MaybeTlsStream>>;
 
 /// Serves a connection until it is closed or upgraded. When `tasks` is stopped, requests in
@@ -88,15 +88,15 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let closes = Arc::new(CloseCounter::default());
-    let ending = closes.ending.clone();
+    let close_counter = Arc::new(CloseCounter::default());
+    let close_requested = close_counter.close_requested.clone();
     let service = service_fn(move |request| {
         let handling = handler(request);
-        let closes = closes.clone();
+        let close_counter = close_counter.clone();
         async move {
             let mut response = handling.await;
             if protocol == HttpVersion::Http2 {
-                closes.observe(response.headers_mut());
+                close_counter.observe(response.headers_mut());
             }
             Ok::<_, Infallible>(response)
         }
@@ -113,7 +113,7 @@ where
                 .with_upgrades();
             let mut connection = pin!(connection);
             tokio::select! {
-                ended = &mut connection => ended,
+                result = &mut connection => result,
                 () = stopping.cancelled() => {
                     connection.as_mut().graceful_shutdown();
                     connection.await
@@ -136,9 +136,9 @@ where
                 .serve_connection(TokioIo::new(counting), service);
             let mut connection = pin!(connection);
             tokio::select! {
-                ended = &mut connection => return ended,
+                result = &mut connection => return result,
                 () = wait_until_idle(&bytes, limits.idle_timeout) => {}
-                () = ending.cancelled() => {}
+                () = close_requested.cancelled() => {}
                 () = stopping.cancelled() => {}
             }
             connection.as_mut().graceful_shutdown();
@@ -153,22 +153,22 @@ where
 /// clients on one connection, so only a long run of such responses closes it.
 #[derive(Debug, Default)]
 struct CloseCounter {
-    in_a_row: AtomicU32,
-    ending: CancellationToken,
+    consecutive: AtomicU32,
+    close_requested: CancellationToken,
 }
 
 impl CloseCounter {
     fn observe(&self, headers: &mut HeaderMap) {
         let closing = headers.remove(CONNECTION);
         if closing.is_none_or(|value| value != "close") {
-            self.in_a_row.store(0, Ordering::Relaxed);
-        } else if self.in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= CLOSES_MAX {
-            self.ending.cancel();
+            self.consecutive.store(0, Ordering::Relaxed);
+        } else if self.consecutive.fetch_add(1, Ordering::Relaxed) + 1 >= CONSECUTIVE_CLOSES_MAX {
+            self.close_requested.cancel();
         }
     }
 }
 
-/// Completes when the connection has had no traffic for between one and two times `timeout`.
+/// Completes when the connection has had no traffic for at least `timeout`, and at most twice that long.
 async fn wait_until_idle(bytes: &AtomicU64, timeout: Duration) {
     let mut previous = None;
     loop {
@@ -194,7 +194,7 @@ where
     }
 }
 
-/// A stream that counts its bytes.
+/// A stream that counts the bytes that are read and written.
 #[derive(Debug)]
 struct CountingStream<S> {
     stream: S,
@@ -250,21 +250,21 @@ mod tests {
 
     #[test]
     fn consecutive_close_responses_end_an_http2_connection() {
-        let closes = CloseCounter::default();
+        let close_counter = CloseCounter::default();
         let respond = |close: bool| {
             let mut headers = HeaderMap::new();
             if close {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            closes.observe(&mut headers);
+            close_counter.observe(&mut headers);
             assert!(headers.is_empty(), "HTTP/2 has no such header");
-            closes.ending.is_cancelled()
+            close_counter.close_requested.is_cancelled()
         };
         for _ in 0..10 {
-            assert!((1..CLOSES_MAX).all(|_| !respond(true)));
-            assert!(!respond(false), "another client is served");
+            assert!((1..CONSECUTIVE_CLOSES_MAX).all(|_| !respond(true)));
+            assert!(!respond(false), "a normal response resets the count");
         }
-        assert!((1..CLOSES_MAX).all(|_| !respond(true)));
+        assert!((1..CONSECUTIVE_CLOSES_MAX).all(|_| !respond(true)));
         assert!(respond(true));
     }
 }

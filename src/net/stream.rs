@@ -14,14 +14,14 @@ use tokio_util::either::Either;
 #[derive(Debug)]
 pub struct PeekableTcp {
     tcp: TcpStream,
-    /// Boxed, and freed once consumed, to keep idle connections small.
+    /// The read-ahead buffer. It is boxed and freed once consumed, so that idle connections use little memory.
     ahead: Option<Box<ReadAhead>>,
 }
 
 #[derive(Debug, Default)]
 struct ReadAhead {
     bytes: Vec<u8>,
-    taken: usize,
+    consumed: usize,
 }
 
 impl PeekableTcp {
@@ -31,7 +31,10 @@ impl PeekableTcp {
 
     /// Returns the buffered bytes that have not been consumed.
     pub(super) fn ahead(&self) -> &[u8] {
-        let rest = self.ahead.as_ref().map(|ahead| &ahead.bytes[ahead.taken..]);
+        let rest = self
+            .ahead
+            .as_ref()
+            .map(|ahead| &ahead.bytes[ahead.consumed..]);
         rest.unwrap_or_default()
     }
 
@@ -52,8 +55,8 @@ impl PeekableTcp {
     /// Consumes `count` buffered bytes.
     pub(super) fn discard(&mut self, count: usize) {
         if let Some(ahead) = &mut self.ahead {
-            ahead.taken = ahead.bytes.len().min(ahead.taken + count);
-            if ahead.taken == ahead.bytes.len() {
+            ahead.consumed = ahead.bytes.len().min(ahead.consumed + count);
+            if ahead.consumed == ahead.bytes.len() {
                 self.ahead = None;
             }
         }

@@ -75,14 +75,14 @@ pub fn client_settings(
         }
         ServerTrust::Authorities(path) => {
             let mut roots = RootCertStore::empty();
-            for authority in certificates(path)? {
+            for authority in read_certificates(path)? {
                 roots.add(authority)?;
             }
             builder.with_root_certificates(roots)
         }
         ServerTrust::Pinned(path) => {
             // Report an unreadable file now instead of as a failed handshake.
-            certificates(path)?;
+            read_certificates(path)?;
             let pinned = PinnedVerifier {
                 path: path.clone(),
                 provider,
@@ -93,21 +93,21 @@ pub fn client_settings(
     let mut settings = match identity {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let key = PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|source| {
+            let key = PrivateKeyDer::from_pem_slice(&read_file(path)?).map_err(|source| {
                 TrustError::MissingPem {
                     path: path.to_owned(),
                     what: "private key",
                     source,
                 }
             })?;
-            builder.with_client_auth_cert(certificates(path)?, key)?
+            builder.with_client_auth_cert(read_certificates(path)?, key)?
         }
     };
     settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(settings)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, TrustError> {
+fn read_file(path: &Path) -> Result<Vec<u8>, TrustError> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
@@ -119,13 +119,13 @@ fn read(path: &Path) -> Result<Vec<u8>, TrustError> {
 }
 
 /// Reads the certificates in a file. Fails if there are none.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
     let missing_pem = |source| TrustError::MissingPem {
         path: path.to_owned(),
         what: "certificate",
         source,
     };
-    let bytes = read(path)?;
+    let bytes = read_file(path)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let parsed = parsed.map_err(missing_pem)?;
     if parsed.is_empty() {
@@ -134,14 +134,14 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError>
     Ok(parsed)
 }
 
-/// Accepts the certificate that the file holds at this moment.
+/// A verifier that accepts only the first certificate in a file. It rereads the file for every handshake.
 #[derive(Debug)]
 struct PinnedVerifier {
     path: PathBuf,
     provider: Arc<CryptoProvider>,
 }
 
-/// The server presented a different certificate.
+/// The server presented a certificate other than the pinned one.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the server does not present the certificate in {}; it reloads a changed file within seconds",
@@ -158,7 +158,7 @@ impl ServerCertVerifier for PinnedVerifier {
         _ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let pinned = certificates(&self.path)
+        let pinned = read_certificates(&self.path)
             .map_err(|error| Error::General(error.to_string()))?
             .swap_remove(0);
         if *end_entity == pinned {

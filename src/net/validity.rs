@@ -14,7 +14,7 @@ pub(super) struct Validity {
 }
 
 /// How long before a certificate expires the warnings begin: 14 days.
-const NOTICE_S: i64 = 14 * 86_400;
+const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 
 /// A problem with a certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +43,14 @@ impl Validity {
         overlap
     }
 
-    /// Returns a warning about the validity period at this time, if there is one.
+    /// Returns the problem with the validity period at the time `now_s`, if there is one.
     pub(super) fn problem(&self, now_s: i64) -> Option<DateProblem> {
         if now_s >= self.until_s {
             Some(DateProblem::Expired)
         } else if now_s < self.from_s {
             Some(DateProblem::NotValidYet)
         } else {
-            (self.until_s - now_s <= NOTICE_S).then_some(DateProblem::ExpiresSoon)
+            (self.until_s - now_s <= EXPIRY_WARNING_S).then_some(DateProblem::ExpiresSoon)
         }
     }
 }
@@ -71,6 +71,7 @@ mod tests {
     fn a_chain_is_valid_while_all_its_certificates_are() {
         let chain = [certificate(2020..2040), certificate(2010..2030)];
         let valid = Validity::of(&chain).unwrap();
+        // The two periods overlap from 2020-01-01 to 2030-01-01.
         assert_eq!(valid.from_s, 1_577_836_800);
         assert_eq!(valid.until_s, 1_893_456_000);
         assert_eq!(valid.problem(1_577_836_799), Some(DateProblem::NotValidYet));

@@ -32,13 +32,13 @@ fn hosts(config: &Config) -> Hosts {
     if config.admin.tls.is_configured() {
         return Hosts::Any;
     }
-    let own = [
+    let own_names = [
         &config.node.name,
         &config.opamp.advertise,
         &config.peer.advertise,
     ];
-    let own = own.into_iter().flatten();
-    let public = config
+    let own_names = own_names.into_iter().flatten();
+    let public_host = config
         .admin
         .public_url
         .as_ref()
@@ -48,8 +48,8 @@ fn hosts(config: &Config) -> Hosts {
             .admin
             .hosts
             .iter()
-            .chain(own)
+            .chain(own_names)
             .map(String::as_str)
-            .chain(public),
+            .chain(public_host),
     )
 }

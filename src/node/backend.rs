@@ -30,7 +30,8 @@ use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now,
-    Presence, Progress, ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
+    Presence, Progress, ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind,
+    View,
 };
 use crate::cluster::token::DecodedJoinToken;
 use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
@@ -42,7 +43,7 @@ use crate::tasks::heavy;
 use crate::telemetry::metrics::Metrics;
 use crate::view::reported;
 
-/// The timeout for fetching last-seen times from the owners of agents.
+/// The timeout for fetching last-seen times from the nodes that agents are connected to.
 const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The timeout for fetching a reported body of several megabytes from another node.
@@ -57,7 +58,7 @@ const LEADER_POLL: Duration = Duration::from_millis(10);
 
 /// The parts of a node that exist before it serves agents.
 pub(super) struct NodeParts {
-    /// The log.
+    /// The replicated log.
     pub(super) consensus: Consensus,
     /// The clocks.
     pub(super) clock: Arc<dyn Clock>,
@@ -65,7 +66,7 @@ pub(super) struct NodeParts {
     pub(super) store: Arc<Store>,
     /// The metrics.
     pub(super) metrics: Metrics,
-    /// Other nodes.
+    /// The connections to other nodes.
     pub(super) peering: Arc<Peering>,
     /// The handler of peer calls.
     pub(super) peer_service: Arc<PeerService>,
@@ -141,10 +142,10 @@ impl NodeBackend {
     }
 
     /// Converts a consensus error, adding the reason if there is no leader.
-    fn refusal(&self, error: consensus::ProposeError) -> ProposeError {
+    fn explain_error(&self, error: consensus::ProposeError) -> ProposeError {
         let mut refusal = convert_error(error);
         if let ProposeError::NotLeader { why, .. } = &mut refusal {
-            *why = cluster::no_leader(&self.consensus().status(), &self.unreachable());
+            *why = cluster::explain_no_leader(&self.consensus().status(), &self.unreachable());
         }
         refusal
     }
@@ -153,8 +154,8 @@ impl NodeBackend {
         &self.parts.consensus
     }
 
-    /// Reads a body locally, or from the node that received it.
-    async fn body(&self, reported: Reported) -> io::Result<Option<Vec<u8>>> {
+    /// Reads the body of a large report from the local disk, or from the node that received it from the agent.
+    async fn body(&self, reported: ReportedBodyRef) -> io::Result<Option<Vec<u8>>> {
         let Some(server) = self.server.get() else {
             return Ok(None);
         };
@@ -178,7 +179,7 @@ impl NodeBackend {
         }
     }
 
-    async fn open(&self) -> Result<(), ClusterError> {
+    async fn open_and_announce(&self) -> Result<(), ClusterError> {
         let node = self.consensus().status().node;
         let parts = &self.parts;
         let opened = parts
@@ -199,8 +200,8 @@ impl NodeBackend {
     async fn apply_member_step(&self, step: MemberStep) -> Result<(), ProposeError> {
         let before = self.consensus().status().leader;
         let is_transfer = matches!(step, MemberStep::Lead(_));
-        let stepped = self.consensus().step(step).await;
-        stepped.map_err(|error| self.refusal(error))?;
+        let result = self.consensus().step(step).await;
+        result.map_err(|error| self.explain_error(error))?;
         // Wait, so that later requests to this node see the new leader.
         let mut waited = Duration::ZERO;
         while is_transfer && waited < LEADER_WAIT {
@@ -218,12 +219,12 @@ impl NodeBackend {
         let token = DecodedJoinToken::decode(&token)
             .map_err(|error| ClusterError::Token(error_chain(&error)))?;
         let parts = &self.parts;
-        let first = Some(address.as_str()).filter(|address| !address.is_empty());
-        let peer_address = first.or_else(|| token.addresses.first().map(|address| &**address));
-        let own = self.consensus().status().node;
+        let explicit = Some(address.as_str()).filter(|address| !address.is_empty());
+        let peer_address = explicit.or_else(|| token.addresses.first().map(|address| &**address));
+        let own_id = self.consensus().status().node;
         let opened = parts
             .peering
-            .open(Some(own), peer_address, &parts.peer_service)
+            .open(Some(own_id), peer_address, &parts.peer_service)
             .await;
         let opened = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let newcomer = JoiningNode {
@@ -232,7 +233,7 @@ impl NodeBackend {
             name: cluster::node_name(&parts.config),
             wanted: parts.config.node.id.map(NodeId),
         };
-        let joined = cluster::request_join(&token, first, &newcomer, Duration::ZERO).await;
+        let joined = cluster::request_join(&token, explicit, &newcomer, Duration::ZERO).await;
         let joined = joined.map_err(|error| match error {
             JoinError::Unreachable { .. } => ClusterError::Unreachable(error_chain(&error)),
             JoinError::Token(_)
@@ -243,7 +244,7 @@ impl NodeBackend {
             | JoinError::Key(_)
             | JoinError::OtherCluster { .. } => ClusterError::Refused(error_chain(&error)),
         })?;
-        let pending_move = PendingMove::to(&joined, &newcomer, parts.clock.wall_ms());
+        let pending_move = PendingMove::new(&joined, &newcomer, parts.clock.wall_ms());
         let saved = pending_move.save(&parts.config.node.data_dir);
         saved.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
         self.moved.cancel();
@@ -269,7 +270,7 @@ impl Backend for NodeBackend {
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
             let committed = self.consensus().propose(origin, proposal).await;
-            committed.map_err(|error| self.refusal(error))
+            committed.map_err(|error| self.explain_error(error))
         }
         .boxed()
     }
@@ -285,7 +286,7 @@ impl Backend for NodeBackend {
     fn dispatch_accepted(&self, dispatch: DispatchId) {
         if let Some(server) = self.server.get() {
             server.accepted.add(dispatch);
-            // Its deliveries may already exist.
+            // The deliveries of the dispatch may already exist, so check for them now.
             server.changes.check_dispatches();
         }
     }
@@ -323,7 +324,9 @@ impl Backend for NodeBackend {
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             let waited = self.consensus().read_barrier().await;
-            waited.map(|_index| ()).map_err(|error| self.refusal(error))
+            waited
+                .map(|_index| ())
+                .map_err(|error| self.explain_error(error))
         }
         .boxed()
     }
@@ -345,14 +348,14 @@ impl Backend for NodeBackend {
 
     fn reported_files(
         &self,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
         async move {
             let Some(body) = self.body(body).await? else {
                 return Ok(None);
             };
             let files = heavy(move || reported::files(body)).await??;
-            Ok(Some(files.into_iter().map(file).collect()))
+            Ok(Some(files.into_iter().map(reported_file).collect()))
         }
         .boxed()
     }
@@ -364,7 +367,7 @@ impl Backend for NodeBackend {
     fn reported_json(
         &self,
         kind: ReportedKind,
-        body: Reported,
+        body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Value>>> {
         let read = match kind {
             ReportedKind::Health => reported::health,
@@ -438,7 +441,7 @@ impl Backend for NodeBackend {
     }
 
     fn open_peer_listener(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.open().boxed()
+        self.open_and_announce().boxed()
     }
 
     fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
@@ -462,7 +465,7 @@ impl Backend for NodeBackend {
     }
 }
 
-fn file((name, file): (String, wire::AgentConfigFile)) -> ReportedFile {
+fn reported_file((name, file): (String, wire::AgentConfigFile)) -> ReportedFile {
     ReportedFile {
         name: name.into(),
         content_type: file.content_type.into(),

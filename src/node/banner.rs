@@ -16,17 +16,17 @@ fn command(config: &Config, command: &str) -> String {
 /// Prints the banner to standard output.
 pub fn print(running: &RunningNode, config: &Config) {
     let path = &config.opamp.path;
-    let secure = |is_secure| if is_secure { "s" } else { "" };
-    let opamp_s = secure(config.opamp.tls.is_configured());
-    let admin_s = secure(config.admin.tls.is_configured());
+    let scheme_suffix = |is_secure| if is_secure { "s" } else { "" };
+    let opamp_suffix = scheme_suffix(config.opamp.tls.is_configured());
+    let admin_suffix = scheme_suffix(config.admin.tls.is_configured());
     let data_dir = &config.node.data_dir;
     let admin = config.admin.public_url.clone();
-    let admin = admin.unwrap_or_else(|| format!("http{admin_s}://{}", running.admin_address));
+    let admin = admin.unwrap_or_else(|| format!("http{admin_suffix}://{}", running.admin_address));
     let text = format!(
         "ampora {version} · node {node} is ready\n\
          \n\
-         agents connect to  ws{opamp_s}://{opamp}{path}\n\
-         \u{20}                  or http{opamp_s}://{opamp}{path}\n\
+         agents connect to  ws{opamp_suffix}://{opamp}{path}\n\
+         \u{20}                  or http{opamp_suffix}://{opamp}{path}\n\
          dashboard          {admin}/\n\
          API and its docs   {admin}/api/docs\n\
          data directory     {data}\n\

@@ -14,14 +14,14 @@ use crate::clock::SystemClock;
 /// The interval between checks during startup.
 const STARTUP_POLL: Duration = Duration::from_millis(100);
 
-/// The number of such checks between warnings.
+/// The number of startup checks between two warnings.
 const POLLS_PER_WARNING: u32 = 100;
 
 /// The interval between checks after startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node is ready as long as it applies every entry within this time after its commit.
-const BEHIND_MAX_MS: u64 = 30_000;
+const LAG_MAX_MS: u64 = 30_000;
 
 /// The reason why this node is behind its cluster, if it is. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -85,8 +85,8 @@ struct CommitMark {
 }
 
 impl CommitMark {
-    /// Returns for how many milliseconds the marked index has been waiting to be applied. Once it
-    /// is applied, marks `committed` and returns 0.
+    /// Returns how many milliseconds the stored commit index has been waiting to be applied. Once it is applied, stores
+    /// `committed` in its place and returns 0.
     fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
             *self = Self {
@@ -99,7 +99,7 @@ impl CommitMark {
     }
 }
 
-/// Updates `lag` until `stop`. The state does not change while there is no leader.
+/// Updates `lag` until `stop` is cancelled. The status does not change while there is no leader.
 pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -118,7 +118,7 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
         let applied = consensus.view().applied_index;
         let lag_ms = mark.observe(SystemClock.boot_ms(), committed, applied);
         let was_behind = lag.reason().is_some();
-        if lag_ms <= BEHIND_MAX_MS {
+        if lag_ms <= LAG_MAX_MS {
             if was_behind && lag_ms == 0 {
                 tracing::info!(applied, "this node has caught up with its cluster");
                 lag.set(None);
@@ -149,12 +149,14 @@ mod tests {
             committed: 0,
             seen_ms: 0,
         };
+        // The arguments are the time in milliseconds, the commit index and the applied index.
         assert_eq!(mark.observe(1_000, 50, 40), 0);
         assert_eq!(
             mark.observe(2_000, 90, 60),
             0,
             "the previous commit index is applied"
         );
+        // Index 90 was first seen at 2 000 ms, and is not applied until 13 000 ms.
         assert_eq!(mark.observe(7_000, 200, 80), 5_000);
         assert_eq!(mark.observe(12_000, 300, 89), 10_000);
         assert_eq!(mark.observe(13_000, 400, 90), 0);

@@ -31,13 +31,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The reason why a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ShutdownReason {
-    /// A signal.
+    /// The process received SIGTERM or SIGINT.
     Signal,
     /// The node has joined another cluster.
     Moved,
     /// The node was removed from its cluster.
     Removed,
-    /// The node's fleet differs from the leader's.
+    /// The node's replicated state differs from the leader's.
     Diverged,
 }
 
@@ -46,14 +46,14 @@ pub(super) async fn until_stopped(
     config: &Config,
     server: &Arc<AgentServer>,
     backend: &Arc<NodeBackend>,
-    parts: NodeTasks,
+    tasks: NodeTasks,
     removal_notice: impl Future<Output = ()>,
     mut signals: Signals,
 ) -> ShutdownReason {
-    let _stop_export = parts.export.stopping().drop_guard();
+    let _stop_export = tasks.export.stopping().drop_guard();
     notify(&[sd_notify::NotifyState::Ready]);
-    let (why, name) = tokio::select! {
-        name = signals.stop() => (ShutdownReason::Signal, name),
+    let (reason, signal_name) = tokio::select! {
+        signal_name = signals.wait() => (ShutdownReason::Signal, signal_name),
         () = backend.wait_for_move() => (ShutdownReason::Moved, "none: the node joins another cluster"),
         () = removal_notice => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
         () = wait_for_divergence(&server.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
@@ -61,21 +61,21 @@ pub(super) async fn until_stopped(
     };
     notify(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
-        signal = name,
+        signal = signal_name,
         drain_seconds = config.node.drain.as_secs(),
         "stopping"
     );
     backend.set_draining();
     tokio::select! {
-        () = drain(config.node.drain, server, parts, why) => {}
-        name = signals.stop() => {
-            tracing::warn!(signal = name, "stopping at once: a second signal came");
+        () = drain(config.node.drain, server, tasks, reason) => {}
+        signal_name = signals.wait() => {
+            tracing::warn!(signal = signal_name, "stopping at once: a second signal came");
         }
     }
-    why
+    reason
 }
 
-/// Waits until the fleet says that this node was removed.
+/// Waits until the replicated state records that this node was removed.
 async fn wait_for_removal(server: &AgentServer) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     loop {
@@ -92,7 +92,7 @@ async fn wait_for_removal(server: &AgentServer) {
     }
 }
 
-/// Waits until the fleet of this node differs from the leader's at the same index.
+/// Waits until this node's replicated state differs from the leader's at the same log index.
 pub(super) async fn wait_for_divergence(consensus: &Consensus) {
     let index = consensus.differs().await;
     tracing::error!(
@@ -102,23 +102,28 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
     );
 }
 
-async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: ShutdownReason) {
+async fn drain(
+    time_limit: Duration,
+    server: &AgentServer,
+    tasks: NodeTasks,
+    reason: ShutdownReason,
+) {
     // A removed node cannot propose anything.
-    let is_alone = server.liveness.is_alone() || why == ShutdownReason::Removed;
-    parts.duties.stop();
+    let is_alone = server.liveness.is_alone() || reason == ShutdownReason::Removed;
+    tasks.duties.stop();
     if !is_alone
-        && tokio::time::timeout(within / 4, hand_over(server))
+        && tokio::time::timeout(time_limit / 4, hand_over(server))
             .await
             .is_err()
     {
         tracing::warn!("leadership and leases could not be handed over in time");
     }
-    parts.opamp.stop();
+    tasks.opamp.stop();
     let began_ms = server.clock.boot_ms();
-    let sockets = within.mul_f64(SOCKETS_SHARE);
-    if !parts.opamp.finished(sockets).await {
+    let socket_time = time_limit.mul_f64(SOCKETS_SHARE);
+    if !tasks.opamp.finished(socket_time).await {
         tracing::warn!(
-            left = parts.opamp.running(),
+            left = tasks.opamp.running(),
             "sockets did not close in time"
         );
     }
@@ -129,24 +134,29 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: Sh
             transitions::leave(server, &agent, POLLS, ReleaseReason::Drained);
         }
     }
-    parts.admin.stop();
-    parts.background.stop();
-    let rest = within.saturating_sub(sockets) / 2;
-    parts.admin.finished(rest).await;
-    parts.batches.stop();
-    if !parts.batches.finished(rest).await {
+    tasks.admin.stop();
+    tasks.background.stop();
+    let step_time = time_limit.saturating_sub(socket_time) / 2;
+    tasks.admin.finished(step_time).await;
+    tasks.batches.stop();
+    if !tasks.batches.finished(step_time).await {
         tracing::warn!("the last sessions could not be released in time");
     }
     // No more agent events can occur.
     server.history.close();
-    // History may use half of the time that the sockets did not need.
+    // Writing the history may additionally use half of the time that was left over from closing the sockets.
     let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
-    let unused = sockets.saturating_sub(used);
-    let written = tokio::time::timeout((rest + unused) / 2, async {
-        server.history.written().await;
-        parts.export.finished(EXPORT_TIMEOUT).await
+    let unused = socket_time.saturating_sub(used);
+    let written = tokio::time::timeout((step_time + unused) / 2, async {
+        server.history.wait_for_writer().await;
+        tasks.export.finished(EXPORT_TIMEOUT).await
     });
-    let leaving = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
+    let leaving = async {
+        is_alone
+            || tokio::time::timeout(step_time / 2, leave(server))
+                .await
+                .is_ok()
+    };
     let (written, has_left) = tokio::join!(written, leaving);
     if written != Ok(true) {
         tracing::warn!("the last history events could not be written in time");
@@ -171,7 +181,7 @@ async fn hand_over(server: &AgentServer) {
     }
 }
 
-/// Ends this node's epoch, so that peers need not wait for its liveness lease to expire.
+/// Ends this node's registration (its epoch), so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let leave = Proposal::LeaveNode { node, epoch };
@@ -202,15 +212,15 @@ impl Signals {
     }
 
     /// Waits for a signal and returns its name.
-    async fn stop(&mut self) -> &'static str {
+    async fn wait(&mut self) -> &'static str {
         tokio::select! {
-            () = next(&mut self.terminate) => "SIGTERM",
-            () = next(&mut self.interrupt) => "SIGINT",
+            () = next_signal(&mut self.terminate) => "SIGTERM",
+            () = next_signal(&mut self.interrupt) => "SIGINT",
         }
     }
 }
 
-async fn next(signal: &mut Option<Signal>) {
+async fn next_signal(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => {
             signal.recv().await;

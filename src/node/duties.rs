@@ -1,5 +1,5 @@
-//! Starts the background tasks: those of every node, and the duties that run once per cluster under
-//! a lease.
+//! Starts the background tasks: the tasks that run on every node, and the duties. A duty is a task that runs only on
+//! the node that holds its lease.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use crate::duties::rollout;
 use crate::history::postgres::PostgresHandle;
 use crate::tasks::Tasks;
 
-/// Starts all background tasks. Returns the group of the duties, which a drain stops first.
+/// Starts all background tasks. Returns the task group that contains the duties, because a drain stops that group
+/// first.
 pub(super) fn start(
     config: &Config,
     server: &Arc<AgentServer>,
@@ -46,10 +47,10 @@ pub(super) fn start(
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
     server.changes.check_all();
     let duties = background.group();
-    let exported = ExportProgress::new(config.postgres.url.is_some());
-    start_cluster_duties(config, server, &exported, &duties);
+    let export_progress = ExportProgress::new(config.postgres.url.is_some());
+    start_cluster_duties(config, server, &export_progress, &duties);
     if let Some(external) = &history.external {
-        start_postgres_duties(config, server, external, &exported, &duties);
+        start_postgres_duties(config, server, external, &export_progress, &duties);
     }
     duties
 }
@@ -78,16 +79,16 @@ pub(super) fn start_backups(
     ));
 }
 
-/// Starts the duties of every cluster.
+/// Starts the duties that every cluster needs: rollouts, deliveries and retention.
 fn start_cluster_duties(
     config: &Config,
     server: &Arc<AgentServer>,
-    exported: &ExportProgress,
+    export_progress: &ExportProgress,
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
-    let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
-    let (handle, name, delay, stop) = hold(leases::ROLLOUT);
+    let lease_arguments = |name| (server.clone(), name, lock_delay, duties.stopping());
+    let (handle, name, delay, stop) = lease_arguments(leases::ROLLOUT);
     let url = config.rollout.webhook_url.clone();
     let roll_out = move |lease: LeaseGuard| {
         let notify = rollout::webhook::perform(lease.clone(), url.clone());
@@ -96,24 +97,24 @@ fn start_cluster_duties(
         }
     };
     duties.spawn(leases::hold(handle, name, delay, stop, roll_out));
-    let (handle, name, delay, stop) = hold(leases::DELIVERIES);
+    let (handle, name, delay, stop) = lease_arguments(leases::DELIVERIES);
     duties.spawn(leases::hold(handle, name, delay, stop, deliveries::perform));
-    let (handle, name, delay, stop) = hold(leases::RETENTION);
+    let (handle, name, delay, stop) = lease_arguments(leases::RETENTION);
     let rules =
         fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
-    let exported = exported.clone();
+    let export_progress = export_progress.clone();
     duties.spawn(leases::hold(
         handle,
         name,
         delay,
         stop,
         move |lease: LeaseGuard| {
-            let exported = exported.clone();
+            let export_progress = export_progress.clone();
             async move {
                 tokio::join!(
-                    fleet::perform(lease.clone(), rules, exported.clone()),
-                    audit::perform(lease.clone(), audit_days, exported),
+                    fleet::perform(lease.clone(), rules, export_progress.clone()),
+                    audit::perform(lease.clone(), audit_days, export_progress),
                     tokens::perform(lease),
                 );
             }
@@ -126,7 +127,7 @@ fn start_postgres_duties(
     config: &Config,
     server: &Arc<AgentServer>,
     external: &PostgresHandle,
-    exported: &ExportProgress,
+    export_progress: &ExportProgress,
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
@@ -154,9 +155,9 @@ fn start_postgres_duties(
         stop,
         retention,
     ));
-    duties.spawn(
-        exported
-            .clone()
-            .follow(server.clone(), external.clone(), duties.stopping()),
-    );
+    duties.spawn(export_progress.clone().follow(
+        server.clone(),
+        external.clone(),
+        duties.stopping(),
+    ));
 }

@@ -1,4 +1,4 @@
-//! The health of this node, part by part.
+//! Computes the health of each subsystem of this node: Raft, storage, history and OpAMP.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,7 +10,7 @@ use ampora_storage::disk::DiskState;
 use crate::agents::capacity;
 use crate::agents::server::AgentServer;
 use crate::api::backend::{NodeHealth, SubsystemHealth, SubsystemState};
-use crate::cluster::no_leader;
+use crate::cluster::explain_no_leader;
 use crate::net::DateProblem;
 
 /// Computes the node's health from the state of its parts.
@@ -33,7 +33,7 @@ pub(super) fn of(
                 .map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
-        // Never a failure: history is read from the nodes until Postgres is back.
+        // A history error only degrades the node, because history is read from the nodes until Postgres recovers.
         history: history.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
             (true, false) => listeners,
@@ -57,13 +57,14 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
     }
     degraded(&format!(
         "changes are refused and reads may be stale: {}",
-        no_leader(status, unreachable)
+        explain_no_leader(status, unreachable)
     ))
 }
 
 /// Returns the health of the open listeners.
 ///
-/// A problem only degrades the node, because it would affect all nodes at once, and connected agents are still served.
+/// A problem only degrades the node. It typically affects all nodes at once, so failing would make the whole cluster
+/// unready, although connected agents are still served.
 pub(super) fn listeners(
     certificates: Vec<(DateProblem, String)>,
     server: Option<&AgentServer>,
@@ -76,7 +77,7 @@ pub(super) fn listeners(
     if is_full {
         reasons.push("new agents are refused: raise agents.max or agents.max_per_token".to_owned());
     } else {
-        reasons.extend(server.and_then(capacity::nearly_full));
+        reasons.extend(server.and_then(capacity::nearly_full_warning));
     }
     SubsystemHealth {
         state: if is_invalid || is_full {

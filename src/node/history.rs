@@ -1,4 +1,5 @@
-//! The history of this node: its spool on the disk, and the thread that writes it.
+//! Sets up the recording of agent events on this node: the spool, which stores them on disk, and the thread that writes
+//! to it.
 
 use std::io;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The estimated disk usage per byte in the spool. Measurements range from 3 to 9, because sled
 /// reclaims space late.
-const DISK_BYTES: u64 = 4;
+const DISK_USAGE_FACTOR: u64 = 4;
 
 /// The running history components.
 #[derive(Debug)]
@@ -42,8 +43,8 @@ pub(super) struct HistoryParts {
     /// Postgres, if configured.
     pub(super) external: Option<PostgresHandle>,
     /// The reason why the Postgres configuration is unusable, if it is.
-    pub(super) broken: Option<String>,
-    /// The durable position of the spool. Closed when the writer ends.
+    pub(super) postgres_config_error: Option<String>,
+    /// The durable position of the spool. The channel closes when the writer ends.
     pub(super) flushed: FlushWatch,
 }
 
@@ -66,7 +67,7 @@ pub(super) fn start(
         disk: Disk::new(&path, None),
         rules: SpoolRetention::of(config),
     };
-    let (external, broken) = match PostgresHandle::of(&config.postgres) {
+    let (external, postgres_config_error) = match PostgresHandle::of(&config.postgres) {
         Ok(external) => (external, None),
         Err(error) => {
             let reason = error.reason();
@@ -80,7 +81,7 @@ pub(super) fn start(
         queue,
         spool,
         external,
-        broken,
+        postgres_config_error,
         flushed,
     })
 }
@@ -94,11 +95,12 @@ impl HistoryParts {
             consensus: server.consensus.clone(),
             others,
             external: self.external.clone(),
-            broken: self.broken.clone(),
+            postgres_config_error: self.postgres_config_error.clone(),
         }
     }
 
-    /// Starts the export to Postgres, if configured. Returns the group of the exporter, which outlives `background`.
+    /// Starts the export to Postgres, if configured. Returns the exporter's task group, which keeps running after
+    /// `background` is stopped.
     pub(super) fn export(
         &self,
         config: &Config,
@@ -110,12 +112,12 @@ impl HistoryParts {
             return tasks;
         };
         let export = ExportContext {
-            external: external.clone(),
+            postgres: external.clone(),
             spool: self.spool.clone(),
             flushed: self.flushed.clone(),
             clock: server.clock.clone(),
             consensus: server.consensus.clone(),
-            kept_days: config.history.retention_days,
+            retention_days: config.history.retention_days,
         };
         tasks.spawn(exporter::drive(export, tasks.stopping()));
         background.spawn(watcher::drive(external.clone(), background.stopping()));
@@ -127,29 +129,29 @@ impl HistoryParts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SpoolRetention {
     bytes_max: u64,
-    keep: ShrinkPolicy,
+    shrink_policy: ShrinkPolicy,
     /// The maximum age of events, or `None` if they are exported to Postgres.
     age_ms: Option<u64>,
 }
 
 impl SpoolRetention {
     fn of(config: &Config) -> Self {
-        let is_queue = config.postgres.url.is_some();
+        let is_exported = config.postgres.url.is_some();
         let age = DAY.saturating_mul(config.history.retention_days);
         Self {
-            bytes_max: config.history.spool_max_bytes / DISK_BYTES,
-            keep: if is_queue {
+            bytes_max: config.history.spool_max_bytes / DISK_USAGE_FACTOR,
+            shrink_policy: if is_exported {
                 ShrinkPolicy::Collapse
             } else {
                 ShrinkPolicy::Oldest
             },
-            age_ms: (!is_queue).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            age_ms: (!is_exported).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         }
     }
 }
 
-/// The writer's interface to the spool. It rejects events at the disk watermark, to leave space for
-/// the log.
+/// The writer's interface to the spool. It rejects events when free disk space falls to the watermark, to leave space
+/// for the replicated log.
 struct SpoolSink {
     spool: Arc<Spool>,
     disk: Disk,
@@ -187,7 +189,7 @@ impl EventSink for SpoolSink {
         }
         let shrunk = self
             .spool
-            .shrink_to(self.rules.bytes_max, self.rules.keep)?;
+            .shrink_to(self.rules.bytes_max, self.rules.shrink_policy)?;
         Ok(TrimResult {
             collapsed: shrunk.collapsed,
             dropped: shrunk.dropped,
@@ -196,11 +198,11 @@ impl EventSink for SpoolSink {
     }
 
     fn bytes(&self) -> u64 {
-        self.spool.bytes().saturating_mul(DISK_BYTES)
+        self.spool.bytes().saturating_mul(DISK_USAGE_FACTOR)
     }
 
-    fn is_history(&self) -> bool {
-        self.rules.keep == ShrinkPolicy::Oldest
+    fn is_final_storage(&self) -> bool {
+        self.rules.shrink_policy == ShrinkPolicy::Oldest
     }
 }
 
@@ -224,9 +226,10 @@ mod tests {
     }
 
     fn sink(rules: SpoolRetention, watermark: Option<u64>) -> (SpoolSink, tempfile::TempDir) {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("the directory should be created");
         let kv = Arc::new(CrashKv::default());
-        let spool = Spool::open(kv, NodeId(1), StreamId(7), SpoolLimits::default()).expect("opens");
+        let spool = Spool::open(kv, NodeId(1), StreamId(7), SpoolLimits::default())
+            .expect("the spool should open");
         let sink = SpoolSink {
             spool: Arc::new(spool),
             disk: Disk::new(dir.path(), watermark),
@@ -238,7 +241,7 @@ mod tests {
     fn trim_all(sink: &SpoolSink, wall_ms: u64) -> TrimResult {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let trimmed = sink.trim(wall_ms).expect("trims");
+            let trimmed = sink.trim(wall_ms).expect("trimming should succeed");
             sum.collapsed += trimmed.collapsed;
             sum.dropped += trimmed.dropped;
             if !trimmed.more {
@@ -250,46 +253,50 @@ mod tests {
 
     #[test]
     fn trimming_enforces_age_and_size_and_an_export_queue_keeps_the_latest() {
-        let embedded = SpoolRetention {
+        let local_rules = SpoolRetention {
             bytes_max: 64 * 1024,
-            keep: ShrinkPolicy::Oldest,
+            shrink_policy: ShrinkPolicy::Oldest,
             age_ms: Some(1_000),
         };
-        let queue = SpoolRetention {
-            keep: ShrinkPolicy::Collapse,
+        let export_rules = SpoolRetention {
+            shrink_policy: ShrinkPolicy::Collapse,
             age_ms: None,
-            ..embedded
+            ..local_rules
         };
         // 10 events are too old, and the other 200 exceed the size limit.
         let events: Vec<_> = (0..210)
             .map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1))
             .collect();
-        let (sink, _dir) = sink(embedded, Some(0));
-        sink.append(&events, &[]).expect("appends");
-        sink.flush().expect("flushes");
+        let (sink, _dir) = sink(local_rules, Some(0));
+        sink.append(&events, &[])
+            .expect("the events should be appended");
+        sink.flush().expect("the spool should flush");
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.collapsed, 0);
         assert_eq!(trimmed.dropped + sink.spool.events(), 200);
-        assert!(trimmed.dropped > 0 && sink.spool.bytes() <= embedded.bytes_max);
+        assert!(trimmed.dropped > 0 && sink.spool.bytes() <= local_rules.bytes_max);
 
-        let (sink, _dir) = self::sink(queue, Some(0));
-        sink.append(&events, &[]).expect("appends");
-        sink.flush().expect("flushes");
+        let (sink, _dir) = self::sink(export_rules, Some(0));
+        sink.append(&events, &[])
+            .expect("the events should be appended");
+        sink.flush().expect("the spool should flush");
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.dropped, 0);
         assert_eq!(trimmed.collapsed + sink.spool.events(), 210);
-        assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= queue.bytes_max);
+        assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= export_rules.bytes_max);
     }
 
     #[test]
     fn events_are_rejected_at_the_disk_watermark() {
         let rules = SpoolRetention {
             bytes_max: 1,
-            keep: ShrinkPolicy::Oldest,
+            shrink_policy: ShrinkPolicy::Oldest,
             age_ms: None,
         };
         let (sink, _dir) = sink(rules, Some(u64::MAX));
-        let refused = sink.append(&[event(1, 1)], &[]).expect_err("no space");
+        let refused = sink
+            .append(&[event(1, 1)], &[])
+            .expect_err("the disk should count as full");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert_eq!(sink.spool.events(), 0);
     }

@@ -13,8 +13,8 @@ use crate::config::{Config, TlsSection};
 use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use crate::tasks::Tasks;
 
-/// The kernel's default limit for the accept queue (`somaxconn`). A SYN above it is retried after a
-/// second.
+/// The kernel's default limit for the accept queue (`somaxconn`). When the queue is full, a client retries its SYN
+/// after a second.
 const BACKLOG: u32 = 4096;
 
 /// The certificates of the listeners that use TLS.
@@ -25,10 +25,10 @@ pub(super) struct ListenerCertificates {
 }
 
 impl ListenerCertificates {
-    /// Reads the certificates. Blocks.
+    /// Reads the certificates with blocking I/O.
     ///
     /// # Errors
-    /// Fails if any cannot be used. There is no fallback to plaintext.
+    /// Fails if a certificate cannot be used. There is no fallback to plaintext.
     pub(super) fn load(config: &Config) -> Result<Self, TlsError> {
         Ok(Self {
             opamp: Certificates::load("opamp", &config.opamp.tls)?,

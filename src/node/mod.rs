@@ -1,5 +1,7 @@
-//! The life cycle of a node: opens the store, starts the log, registers in the fleet, serves agents
-//! and operators, and drains. All other modules are wired together here.
+//! The life cycle of a node: opens the store, starts the log, registers the node in the replicated state (the fleet),
+//! serves agents and operators, and shuts down gracefully.
+//!
+//! All other modules are wired together here.
 
 mod api_settings;
 mod backend;
@@ -27,7 +29,7 @@ pub use run::{RunError, RunOutcome, run};
 /// from the log.
 fn fatal(what: &str, why: &dyn std::fmt::Display) -> ! {
     tracing::error!(reason = %why, "{what}: exiting");
-    // Write directly, because the log queue is not flushed.
+    // Write directly, because the process exits without flushing the queued log lines.
     drop(std::io::Write::write_all(
         &mut std::io::stderr().lock(),
         format!("ampora: {what}: {why}\n").as_bytes(),

@@ -33,8 +33,9 @@ const UNAVAILABLE: u16 = 503;
 /// before the log starts.
 #[derive(Debug)]
 pub struct PeerService {
-    /// The node ID stored in the data directory. While the log loads, it shows other seeds that this node has data.
-    stored: Option<NodeId>,
+    /// The node ID stored in the data directory. While the log loads, it is reported to other seed nodes as evidence
+    /// that this node already has data.
+    stored_node_id: Option<NodeId>,
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
     history: OnceLock<Arc<HistoryReader>>,
@@ -44,9 +45,9 @@ pub struct PeerService {
 impl PeerService {
     /// Creates the service without a log or agent server.
     #[must_use]
-    pub fn new(stored: Option<NodeId>) -> Arc<Self> {
+    pub fn new(stored_node_id: Option<NodeId>) -> Arc<Self> {
         Arc::new(Self {
-            stored,
+            stored_node_id,
             log: watch::Sender::new(None),
             server: OnceLock::new(),
             history: OnceLock::new(),
@@ -70,12 +71,12 @@ impl PeerService {
         drop(self.meter.set(meter));
     }
 
-    /// Measures all members. Returns `None` while this node is starting.
+    /// Measures the resource usage of all members. Returns `None` while this node is starting.
     pub(super) async fn cluster_usage(&self) -> Option<ClusterUsage> {
         Some(self.meter.get()?.cluster().await)
     }
 
-    async fn log(&self) -> (Consensus, Arc<Peering>) {
+    async fn wait_for_log(&self) -> (Consensus, Arc<Peering>) {
         let mut changes = self.log.subscribe();
         loop {
             let log = changes.borrow_and_update().clone();
@@ -89,14 +90,15 @@ impl PeerService {
         }
     }
 
-    /// Returns the hash of the join token to redeem for a caller. A seed gets a new token.
+    /// Returns the hash of the join token to redeem for a caller. For a seed node, which authenticates with the shared
+    /// secret, a new token is created.
     async fn token_for(
         &self,
         caller: KeyHash,
         key: KeyHash,
         join: &JoinRequest,
     ) -> Result<KeyHash, String> {
-        let (consensus, peering) = self.log().await;
+        let (consensus, peering) = self.wait_for_log().await;
         if peering
             .shared_key()
             .is_none_or(|shared| shared.key_hash() != caller)
@@ -109,13 +111,13 @@ impl PeerService {
         // A node that would be refused must not displace a member.
         let (level, current) = (join.level, consensus.view().fleet.meta().feature_level);
         if level < current {
-            return Err(refusal(&Rejection::LevelTooLow { level, current }).1);
+            return Err(describe_rejection(&Rejection::LevelTooLow { level, current }).1);
         }
         seeds::prepare_admission(&consensus, key, &join.peer_address).await
     }
 
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
-        let (consensus, peering) = self.log().await;
+        let (consensus, peering) = self.wait_for_log().await;
         let node = consensus.status().node;
         let proposal = Proposal::RedeemJoinToken {
             hash: token,
@@ -146,12 +148,12 @@ impl PeerService {
                     members: members(&view.fleet, node),
                 });
             }
-            Ok(Outcome::Rejected(rejection)) => refusal(&rejection),
+            Ok(Outcome::Rejected(rejection)) => describe_rejection(&rejection),
             Ok(other) => {
                 tracing::error!(?other, "unexpected outcome of a join proposal");
                 ("internal", "internal error in the cluster".to_owned())
             }
-            Err(error) => ("unavailable", unavailable(&error)),
+            Err(error) => ("unavailable", describe_unavailable(&error)),
         };
         tracing::warn!(
             reason = refused.0,
@@ -169,8 +171,8 @@ impl PeerService {
 }
 
 /// Returns all members except the joining node.
-fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<MemberAddress> {
-    let others = fleet.peers().filter(|peer| peer.id != newcomer);
+fn members(fleet: &Fleet, joining_node: NodeId) -> Vec<MemberAddress> {
+    let others = fleet.peers().filter(|peer| peer.id != joining_node);
     let members = others.map(|peer| MemberAddress {
         node: peer.id,
         key: peer.key,
@@ -180,7 +182,7 @@ fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<MemberAddress> {
 }
 
 /// Returns the error code and message for a rejected join.
-fn refusal(rejection: &Rejection) -> (&'static str, String) {
+fn describe_rejection(rejection: &Rejection) -> (&'static str, String) {
     if let Rejection::LevelTooLow { level, current } = rejection {
         let text = format!(
             "the cluster uses feature level {current}, but this node supports at most \
@@ -202,7 +204,7 @@ fn refusal(rejection: &Rejection) -> (&'static str, String) {
     (code, rejection.to_string())
 }
 
-fn unavailable(error: &ProposeError) -> String {
+fn describe_unavailable(error: &ProposeError) -> String {
     format!("the cluster cannot accept new nodes at the moment: {error}")
 }
 
@@ -212,7 +214,7 @@ impl PeerHandler for PeerService {
             if request.needs_started_log() && self.log.borrow().is_none() {
                 return RaftResponse::not_started();
             }
-            let (consensus, _) = self.log().await;
+            let (consensus, _) = self.wait_for_log().await;
             consensus.handle(from, request).await
         }
         .boxed()
@@ -236,7 +238,9 @@ impl PeerHandler for PeerService {
             version: env!("CARGO_PKG_VERSION").into(),
             level: FEATURE_LEVEL,
             cluster_id,
-            node: log.map(|(log, _)| log.status().node).or(self.stored),
+            node: log
+                .map(|(log, _)| log.status().node)
+                .or(self.stored_node_id),
         };
         std::future::ready(hello).boxed()
     }
@@ -263,7 +267,7 @@ impl PeerHandler for PeerService {
             if let Some(key) = peering.keys().get(&from) {
                 peering.clone().update_address(from, *key, address).await;
             }
-            peering.moved(consensus.status().node).await
+            peering.changed_addresses(consensus.status().node).await
         }
         .boxed()
     }

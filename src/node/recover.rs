@@ -1,7 +1,8 @@
 //! Turns the data directory of a stopped member into that of a new single-node cluster.
 //!
-//! The new state is built beside the old one, through a backup. Renaming its directory commits the recovery. The
-//! files are exchanged afterwards, and the next start completes that exchange after a crash.
+//! The new state is built beside the old one, by writing and restoring a backup. Renaming the new directory commits the
+//! recovery. The old and new files are swapped afterwards. If the process crashes during the swap, the next start
+//! completes it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -25,16 +26,16 @@ use crate::cluster::{Peering, Superseded, rebuild};
 use crate::config::Config;
 
 /// The name of the directory in which the new state is built.
-const BUILDING: &str = "recovering";
+const BUILDING_DIR: &str = "recovering";
 
 /// The name of that directory once it is complete.
-const COMMITTED: &str = "recovered";
+const COMMITTED_DIR: &str = "recovered";
 
 /// The subdirectory that receives the old files.
-const PREVIOUS: &str = "previous";
+const PREVIOUS_DIR: &str = "previous";
 
 /// The files that a recovery replaces.
-const REPLACED: [&str; 4] = ["format", "peers.json", "identity.json", "store"];
+const REPLACED_FILES: [&str; 4] = ["format", "peers.json", "identity.json", "store"];
 
 /// The free space needed to read a store. It is low, so a node with a full disk can be backed up to another disk.
 const READ_WATERMARK_BYTES: u64 = 8 * 1024 * 1024;
@@ -127,12 +128,12 @@ impl StoppedNode {
         )
     }
 
-    /// Founds the cluster `lineage`. Returns the directory that holds the previous state.
+    /// Founds a new cluster, identified by `lineage`. Returns the directory that holds the previous state.
     ///
     /// # Errors
     /// Fails if the disk is too full or cannot be written. The node then has either its old state or the new one.
     pub fn recover(self, lineage: u128, wall_ms: u64) -> anyhow::Result<PathBuf> {
-        let building = self.data_dir.join(BUILDING);
+        let building = self.data_dir.join(BUILDING_DIR);
         if building.try_exists()? {
             fs::remove_dir_all(&building)?;
         }
@@ -140,9 +141,9 @@ impl StoppedNode {
             drop(fs::remove_dir_all(&building));
             return Err(error);
         }
-        fs::rename(building, self.data_dir.join(COMMITTED))?;
-        sync(&self.data_dir)?;
-        exchange(&self.data_dir).context("the next start of the node completes the recovery")
+        fs::rename(building, self.data_dir.join(COMMITTED_DIR))?;
+        sync_directory(&self.data_dir)?;
+        swap_files(&self.data_dir).context("the next start of the node completes the recovery")
     }
 
     /// Writes the data directory of the new cluster.
@@ -167,18 +168,18 @@ impl StoppedNode {
         VerifiedBackup::read(backup)?
             .restore(building, cluster, &StoreOptions::default())?
             .finish()?;
-        fs::create_dir(building.join(PREVIOUS))?;
+        fs::create_dir(building.join(PREVIOUS_DIR))?;
         NodeIdentity {
             node,
             cluster: Some(lineage),
         }
         .write(building)?;
-        // Old members have higher terms, so they must never be trusted again. Keep only this node's own entry, which
-        // makes it open its peer listener.
+        // The former members have higher Raft terms, so they must never be trusted again. Keep only this node's own
+        // entry, which causes the node to open its peer listener.
         let book = AddressBook::load(&self.data_dir)?;
         book.set(book.of(node).map(|own| (node, own)).into_iter().collect());
         book.save(building)?;
-        Ok(sync(building)?)
+        Ok(sync_directory(building)?)
     }
 }
 
@@ -191,7 +192,7 @@ fn prepare(config: &Config) -> anyhow::Result<NodeIdentity> {
             data_dir.display()
         )
     };
-    // The node could not read the files of another user, such as root.
+    // If another user, such as root, created the new files, the node would be unable to read them.
     let owner = fs::metadata(data_dir.join("peer.key"))
         .with_context(no_node)?
         .uid();
@@ -203,7 +204,7 @@ fn prepare(config: &Config) -> anyhow::Result<NodeIdentity> {
     NodeIdentity::read(data_dir, config.node.id)?.with_context(no_node)
 }
 
-/// Returns the other members that answer. Fails if one of them knows a leader with a quorum.
+/// Returns the other members that answer. Fails if one of them reports a leader with a quorum.
 async fn answering_members(peering: &Peering, own: NodeId) -> anyhow::Result<BTreeSet<NodeId>> {
     let others = peering.addresses().into_keys().filter(|node| *node != own);
     let call = PeerCall::Raft(RaftRequest::member_state());
@@ -230,46 +231,46 @@ async fn answering_members(peering: &Peering, own: NodeId) -> anyhow::Result<BTr
 
 /// Completes a recovery that was committed and then interrupted. Call this before opening the store.
 pub(super) fn finish_interrupted(data_dir: &Path) -> io::Result<()> {
-    let is_pending = || data_dir.join(COMMITTED).is_dir();
+    let is_pending = || data_dir.join(COMMITTED_DIR).is_dir();
     if is_pending() {
         let lock = File::open(data_dir.join("lock"))?;
         lock.try_lock()?;
         if is_pending() {
-            exchange(data_dir)?;
+            swap_files(data_dir)?;
         }
     }
     Ok(())
 }
 
 /// Puts the new files in place and returns the directory of the old ones. It can be repeated after a crash.
-fn exchange(data_dir: &Path) -> io::Result<PathBuf> {
-    let committed = data_dir.join(COMMITTED);
-    let previous = committed.join(PREVIOUS);
-    for name in REPLACED {
+fn swap_files(data_dir: &Path) -> io::Result<PathBuf> {
+    let committed = data_dir.join(COMMITTED_DIR);
+    let previous = committed.join(PREVIOUS_DIR);
+    for name in REPLACED_FILES {
         let (new, current) = (committed.join(name), data_dir.join(name));
         if new.try_exists()? {
             if current.try_exists()? {
                 fs::rename(&current, previous.join(name))?;
-                sync(&previous)?;
+                sync_directory(&previous)?;
             }
             fs::rename(new, current)?;
-            sync(data_dir)?;
+            sync_directory(data_dir)?;
         }
     }
     let identity = NodeIdentity::read(data_dir, None).map_err(io::Error::other)?;
     let lineage = identity
         .and_then(|identity| identity.cluster)
         .unwrap_or_default();
-    let aside = data_dir.join(format!("set-aside-before-{lineage:032x}"));
+    let set_aside_dir = data_dir.join(format!("set-aside-before-{lineage:032x}"));
     if previous.try_exists()? {
-        fs::rename(previous, &aside)?;
-        sync(data_dir)?;
+        fs::rename(previous, &set_aside_dir)?;
+        sync_directory(data_dir)?;
     }
     fs::remove_dir_all(committed)?;
-    Ok(aside)
+    Ok(set_aside_dir)
 }
 
-fn sync(directory: &Path) -> io::Result<()> {
+fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
@@ -280,26 +281,26 @@ mod tests {
     #[test]
     fn an_exchange_is_completed_after_a_crash_at_any_step() {
         let (old, new) = (r#"{"node_id": 1}"#, r#"{"node_id": 2}"#);
-        for steps in 0..=2 * REPLACED.len() {
+        for steps in 0..=2 * REPLACED_FILES.len() {
             let home = tempfile::tempdir().unwrap();
-            let (data, committed) = (home.path(), home.path().join(COMMITTED));
-            fs::create_dir_all(committed.join(PREVIOUS)).unwrap();
+            let (data, committed) = (home.path(), home.path().join(COMMITTED_DIR));
+            fs::create_dir_all(committed.join(PREVIOUS_DIR)).unwrap();
             fs::write(data.join("lock"), "").unwrap();
             let mut renames = Vec::new();
-            for name in REPLACED {
+            for name in REPLACED_FILES {
                 fs::write(data.join(name), old).unwrap();
                 fs::write(committed.join(name), new).unwrap();
-                renames.push((data.join(name), committed.join(PREVIOUS).join(name)));
+                renames.push((data.join(name), committed.join(PREVIOUS_DIR).join(name)));
                 renames.push((committed.join(name), data.join(name)));
             }
             for (from, to) in &renames[..steps] {
                 fs::rename(from, to).unwrap();
             }
             finish_interrupted(data).unwrap();
-            let aside = data.join(format!("set-aside-before-{:032}", 0));
-            for name in REPLACED {
+            let set_aside_dir = data.join(format!("set-aside-before-{:032}", 0));
+            for name in REPLACED_FILES {
                 assert_eq!(fs::read_to_string(data.join(name)).unwrap(), new);
-                assert_eq!(fs::read_to_string(aside.join(name)).unwrap(), old);
+                assert_eq!(fs::read_to_string(set_aside_dir.join(name)).unwrap(), old);
             }
             assert!(!committed.is_dir());
         }

@@ -11,7 +11,7 @@ use ampora_storage::backup::{BackupError, Header, Reader, Summary};
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
 
-use crate::cluster::identity::{FOUNDER, IdentityError, NodeIdentity};
+use crate::cluster::identity::{FOUNDER_ID, IdentityError, NodeIdentity};
 use crate::entropy;
 
 /// The result of a restore.
@@ -21,7 +21,7 @@ pub struct RestoreReport {
     pub header: Header,
     /// A summary of its contents.
     pub summary: Summary,
-    /// The lineage of the new cluster.
+    /// The lineage (random identity) of the new cluster.
     pub lineage: u128,
     /// The only node of the new cluster.
     pub node: NodeId,
@@ -56,14 +56,14 @@ pub enum RestoreError {
 pub fn restore(
     file: File,
     data_dir: &Path,
-    configured: Option<u64>,
+    configured_id: Option<u64>,
     clock: &dyn Clock,
 ) -> Result<RestoreReport, RestoreError> {
-    // Check this before reading a large file.
+    // Check the directory first, because reading a large backup takes a long time.
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
     let verified = VerifiedBackup::read(&file)?;
     let new_cluster = NewCluster {
-        node: choose_id(&file, configured)?,
+        node: choose_id(&file, configured_id)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
         is_survivor: false,
@@ -86,8 +86,8 @@ pub fn restore(
 }
 
 /// Chooses an ID that the cluster in the backup has not removed, because a removed node refuses to start.
-fn choose_id(mut file: &File, configured: Option<u64>) -> Result<NodeId, RestoreError> {
-    let wanted = NodeId(configured.unwrap_or(FOUNDER));
+fn choose_id(mut file: &File, configured_id: Option<u64>) -> Result<NodeId, RestoreError> {
+    let wanted = NodeId(configured_id.unwrap_or(FOUNDER_ID));
     file.rewind()?;
     let mut reader = Reader::open(file)?;
     while let Some(rows) = reader.rows()? {
@@ -95,7 +95,7 @@ fn choose_id(mut file: &File, configured: Option<u64>) -> Result<NodeId, Restore
             if let Row::ClusterHead(head) = row
                 && (wanted.0 <= head.removed_below || head.removed.contains(&wanted))
             {
-                return configured.map_or(Ok(NodeId(head.next_node)), |id| {
+                return configured_id.map_or(Ok(NodeId(head.next_node)), |id| {
                     Err(RestoreError::Removed(id))
                 });
             }

@@ -1,5 +1,7 @@
-//! Restarts a member from its data directory: sets obsolete data aside, detects a duplicate
-//! process, and discards a log that has lost entries before it takes part in Raft.
+//! Restarts a cluster member from its data directory.
+//!
+//! Before the node takes part in Raft, this module sets obsolete data aside, detects another process with the same
+//! identity, and discards a log that has lost entries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,11 +24,12 @@ use crate::config::Config;
 pub(super) enum LogStart {
     /// The log continues, or starts for the first time.
     Normal,
-    /// The log was emptied. The node must leave the membership before using it.
+    /// The log was emptied. The node must leave the membership before it uses the log again.
     Emptied,
 }
 
-/// Sets data aside for a pending move or rebuild. Call this before opening the store.
+/// Sets the old data aside if the node is about to move to another cluster or to rebuild its state. Call this before
+/// opening the store.
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
@@ -36,22 +39,22 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
         what: "the recovered cluster",
         source,
     })?;
-    if let Some(aside) = PendingMove::finish(data_dir)? {
+    if let Some(set_aside_dir) = PendingMove::finish(data_dir)? {
         tracing::warn!(
             "the data that this node had before it joined was set aside in {}",
-            aside.display()
+            set_aside_dir.display()
         );
     }
-    let aside = rebuild::set_aside(data_dir).map_err(|source| RunError::File {
+    let set_aside_dir = rebuild::set_aside(data_dir).map_err(|source| RunError::File {
         what: "a new store",
         source,
     })?;
-    let Some(aside) = aside else {
+    let Some(set_aside_dir) = set_aside_dir else {
         return Ok(LogStart::Normal);
     };
     tracing::warn!(
         "this node is rebuilding from an empty log; its previous store is in {}",
-        aside.display()
+        set_aside_dir.display()
     );
     Ok(LogStart::Emptied)
 }

@@ -1,4 +1,4 @@
-//! The startup sequence. Requests are served only after the fleet is loaded, and `node.json` is
+//! The startup sequence. Requests are served only after the replicated state (the fleet) is loaded, and `node.json` is
 //! written when the node is ready.
 
 use std::io;
@@ -42,7 +42,7 @@ use crate::tasks::Tasks;
 use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
 use crate::telemetry::names;
 
-/// An error that keeps a node from running.
+/// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The store is locked, damaged, of an unknown format, or cannot be created.
@@ -201,7 +201,7 @@ pub async fn run(
         }
     };
 
-    let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
+    let (server, history) = build_server(&config, &log, clock, changes, (node, epoch))?;
     let agents = (&server, &history);
     attach(&config, agents, &peering, &peer_service, &backend);
     let parts = serve(&config, listeners, admin, &certificates, agents, metrics);
@@ -307,7 +307,7 @@ fn start_cluster_tasks(
 fn store_options() -> StoreOptions {
     StoreOptions {
         watermark_bytes: None,
-        fatal: Arc::new(|error| super::fatal("the disk failed", error)),
+        on_fatal_error: Arc::new(|error| super::fatal("the disk failed", error)),
         timer: Arc::new(|flush| {
             let started = SystemClock.micros();
             let flushed = flush();
@@ -318,7 +318,7 @@ fn store_options() -> StoreOptions {
     }
 }
 
-fn server(
+fn build_server(
     config: &Config,
     log: &RunningLog,
     clock: Arc<dyn Clock>,
@@ -410,7 +410,7 @@ fn serve(
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background);
     let export = history.export(config, server, &background);
-    background.spawn(upkeep(metrics, background.stopping()));
+    background.spawn(run_metrics_upkeep(metrics, background.stopping()));
     let batches = server.tasks.clone();
 
     let opamp = Tasks::new();
@@ -457,7 +457,7 @@ fn serve_operators(
     tasks
 }
 
-async fn upkeep(metrics: Metrics, stop: tokio_util::sync::CancellationToken) {
+async fn run_metrics_upkeep(metrics: Metrics, stop: tokio_util::sync::CancellationToken) {
     let mut tick = tokio::time::interval(UPKEEP_PERIOD);
     loop {
         tokio::select! {

@@ -1,5 +1,7 @@
-//! Starts the log on a dedicated runtime and registers the node in the fleet: a lineage at the
-//! first start, a new epoch at every start, and the admin token.
+//! Starts the replicated log on a dedicated runtime and registers the node in the replicated state (the fleet).
+//!
+//! The first start creates the lineage, which is the random identity of the cluster. Every start registers a new epoch,
+//! which invalidates the node's earlier sessions and leases, and ensures that the admin token is valid.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,8 +28,8 @@ use crate::entropy;
 use crate::telemetry::names;
 
 /// The number of retries of a startup proposal while a single node is still becoming the leader.
-const FIRST_PROPOSAL_TRIES: u32 = 50;
-const FIRST_PROPOSAL_PAUSE: Duration = Duration::from_millis(100);
+const STARTUP_RETRIES_MAX: u32 = 50;
+const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The delay before the first warning about a missing leader. It doubles with each warning.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
@@ -49,7 +51,7 @@ impl Timings for ProposalMetrics {
 pub(super) struct RunningLog {
     /// The handle for proposals and reads.
     pub(super) consensus: Consensus,
-    threads: RaftRuntime,
+    raft_runtime: RaftRuntime,
 }
 
 /// The dedicated runtime for Raft and peer connections.
@@ -96,14 +98,14 @@ impl RunningLog {
     /// Fails when the runtime or the log does not start.
     pub(super) async fn start(
         config: ConsensusConfig,
-        threads: RaftRuntime,
+        raft_runtime: RaftRuntime,
         store: &Store,
         clock: Arc<dyn Clock>,
         effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
         let log = store.log();
         let rows = store.rows();
-        let runtime = threads.handle().ok_or(ProposeError::Stopped)?.clone();
+        let runtime = raft_runtime.handle().ok_or(ProposeError::Stopped)?.clone();
         let consensus = runtime
             .spawn(async move {
                 Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await
@@ -119,13 +121,16 @@ impl RunningLog {
                 super::fatal("the replicated log failed", &reason);
             }
         });
-        Ok(Self { consensus, threads })
+        Ok(Self {
+            consensus,
+            raft_runtime,
+        })
     }
 
     /// Stops the log once all acknowledged entries are durable.
     pub(super) async fn stop(self) {
         self.consensus.shutdown().await;
-        drop(self.threads);
+        drop(self.raft_runtime);
     }
 }
 
@@ -147,8 +152,8 @@ pub(super) fn consensus_config(
     }
 }
 
-/// Waits until this node has its cluster's lineage and knows a leader. A founder returns
-/// immediately.
+/// Waits until this node has its cluster's lineage and knows a leader. Returns immediately if this node founds the
+/// cluster.
 ///
 /// # Errors
 /// Fails if the log belongs to another cluster or this node was removed.
@@ -182,22 +187,27 @@ pub(super) async fn wait_for_cluster(
                 "this node has not heard from a leader yet"
             );
         }
-        tokio::time::sleep(FIRST_PROPOSAL_PAUSE).await;
-        waited += FIRST_PROPOSAL_PAUSE;
+        tokio::time::sleep(STARTUP_RETRY_DELAY).await;
+        waited += STARTUP_RETRY_DELAY;
     }
 }
 
-/// Adds the time without a leader to deadline time, before any deadline is checked.
+/// Records how long the cluster had no leader, so that this period counts toward deadlines. This must happen before any
+/// deadline is checked.
 ///
 /// # Errors
 /// Fails if the proposal is not committed.
 async fn record_downtime(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     let Some(correction_ms) = consensus.clocks().await.correction_ms else {
-        // The leader records it as soon as a majority of the clocks agree.
+        // The leader records the downtime as soon as a majority of the clocks agree.
         return Ok(());
     };
-    let outcome =
-        propose_at_startup(consensus, node, consensus.clock_note(true, correction_ms)).await?;
+    let outcome = propose_at_startup(
+        consensus,
+        node,
+        consensus.clock_proposal(true, correction_ms),
+    )
+    .await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -233,11 +243,14 @@ pub(super) async fn register(
         node,
         name: crate::cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
-        opamp_address: advertised(config.opamp.advertise.as_deref(), listeners.opamp_address),
+        opamp_address: advertised_address(
+            config.opamp.advertise.as_deref(),
+            listeners.opamp_address,
+        ),
         admin_address: listeners.admin_address.to_string().into(),
     });
     // A delayed retry must not end the epoch that an earlier attempt started.
-    let origin = origin::of_node_once(node, entropy::bytes());
+    let origin = origin::of_node_idempotent(node, entropy::bytes());
     let outcome = propose_with_retries(consensus, node, origin, proposal).await?;
     if let Outcome::Registered { epoch } = outcome {
         return Ok(epoch);
@@ -274,7 +287,7 @@ pub(super) async fn announce(
     peering: &Peering,
     node: NodeId,
 ) -> Result<(), RunError> {
-    let Some(own) = peering.own(node).await else {
+    let Some(own) = peering.own_peer(node).await else {
         return Ok(());
     };
     if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own) {
@@ -341,8 +354,8 @@ pub(super) async fn renew_token(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Submits an idempotent proposal and retries temporary failures. Only a sole voter gives up; other
-/// nodes wait for their cluster.
+/// Submits an idempotent proposal and retries temporary failures. The retries are limited only if this node is the
+/// cluster's only voter.
 async fn propose_at_startup(
     consensus: &Consensus,
     node: NodeId,
@@ -367,11 +380,11 @@ async fn propose_with_retries(
                 | ProposeError::Overloaded),
             ) => {
                 let is_alone = consensus.status().voters == [node];
-                if is_alone && tries >= FIRST_PROPOSAL_TRIES {
+                if is_alone && tries >= STARTUP_RETRIES_MAX {
                     return Err(error.into());
                 }
                 tries += 1;
-                tokio::time::sleep(FIRST_PROPOSAL_PAUSE).await;
+                tokio::time::sleep(STARTUP_RETRY_DELAY).await;
             }
             Err(error @ (ProposeError::Unavailable(_) | ProposeError::Stopped)) => {
                 return Err(error.into());
@@ -380,6 +393,6 @@ async fn propose_with_retries(
     }
 }
 
-fn advertised(configured: Option<&str>, bound: std::net::SocketAddr) -> Arc<str> {
+fn advertised_address(configured: Option<&str>, bound: std::net::SocketAddr) -> Arc<str> {
     configured.map_or_else(|| bound.to_string().into(), Into::into)
 }

@@ -24,9 +24,9 @@ use crate::tasks::Tasks;
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Limits concurrent measurements, each of which scans the fleet.
-static MEASUREMENTS: Semaphore = Semaphore::const_new(4);
+static MEASUREMENT_PERMITS: Semaphore = Semaphore::const_new(4);
 
-/// The time limit for Postgres.
+/// The time limit for querying Postgres.
 const POSTGRES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The threshold of the alert `AmporaReportsDelayed`.
@@ -35,7 +35,7 @@ const REPORT_LAG_SECONDS_MAX: u64 = 30;
 /// The threshold of the alert `AmporaHistoryDelayed`.
 const POSTGRES_LAG_SECONDS_MAX: u64 = 300;
 
-/// The difference above which consensus distrusts a clock.
+/// The clock skew above which the consensus layer considers a node's clock wrong.
 const SKEW_SECONDS_MAX: u64 = 60;
 
 /// Measures the resource usage of a running node.
@@ -64,11 +64,11 @@ impl UsageMeter {
 
     /// Measures all members.
     pub(super) async fn cluster(self: &Arc<Self>) -> ClusterUsage {
-        let (own, view) = (self.history.node, self.server.consensus.view());
+        let (own_id, view) = (self.history.node, self.server.consensus.view());
         let others: Vec<Peer> = view
             .fleet
             .peers()
-            .filter(|peer| peer.id != own)
+            .filter(|peer| peer.id != own_id)
             .map(|peer| (**peer).clone())
             .collect();
         let (local, remote) = tokio::join!(
@@ -81,7 +81,7 @@ impl UsageMeter {
             .map(|usage| usage.readings)
             .ok_or_else(|| "it could not be measured".to_owned());
         let remote = others.iter().map(|peer| peer.id).zip(remote);
-        remote.chain([(own, local)]).collect()
+        remote.chain([(own_id, local)]).collect()
     }
 
     async fn remote(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
@@ -109,7 +109,7 @@ impl UsageMeter {
     /// Measures this node.
     pub(super) async fn local(self: &Arc<Self>) -> Option<NodeUsage> {
         let meter = self.clone();
-        let permit = MEASUREMENTS.acquire().await.ok()?;
+        let permit = MEASUREMENT_PERMITS.acquire().await.ok()?;
         let measure = self.runtime.spawn(async move {
             let connections = meter.postgres_connections().await;
             let _permit = permit;
@@ -161,7 +161,7 @@ impl UsageMeter {
             ("files", process.open_fds.zip(process.max_fds)),
             (
                 "log",
-                needed_entries(&status, entries_max).zip(Some(entries_max)),
+                entries_needed_by_slowest(&status, entries_max).zip(Some(entries_max)),
             ),
             ("disk", disk),
             ("report_lag", Some((report_lag, REPORT_LAG_SECONDS_MAX))),
@@ -196,8 +196,8 @@ impl UsageMeter {
     }
 }
 
-/// Returns the number of entries that the slowest member still needs. Only the leader knows it.
-fn needed_entries(status: &RaftStatus, entries_max: u64) -> Option<u64> {
+/// Returns the number of entries that the slowest member still needs. Returns `None` unless this node is the leader.
+fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u64> {
     let slowest = status.matched.iter().map(|(_, index)| *index).min()?;
     let needed = status.last_log_index.saturating_sub(slowest);
     // The size limit can purge entries that a member needs before `entries_max` is reached.

@@ -1,5 +1,5 @@
-//! Records the offset between wall time and fleet time, so that the next leader can compute the
-//! time without a leader.
+//! Records the offset between wall time and fleet time, a replicated clock that stops while there is no leader. The
+//! next leader uses the offset to compute how long there was none.
 //!
 //! Wall time is taken from a majority of the voters. An entry is written only for a new leader or
 //! when the offset changes.
@@ -31,7 +31,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let status = server.consensus.status();
     // A sole voter has already recorded the start of this term during startup.
     let mut recorded_term = (status.voters == [status.node]).then_some(status.term);
-    let (mut correction, mut logged) = (None, Vec::new());
+    let (mut clock_correction, mut last_logged) = (None, Vec::new());
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -39,22 +39,23 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         let status = server.consensus.status();
         if status.leader != Some(status.node) {
-            (recorded_term, correction) = (None, None);
+            (recorded_term, clock_correction) = (None, None);
             continue;
         }
         let is_new_term = recorded_term != Some(status.term);
         let now_ms = server.clock.boot_ms();
-        let is_fresh =
-            |(asked_ms, _): &(u64, i64)| now_ms.saturating_sub(*asked_ms) < CLOCK_QUERY_PERIOD_MS;
-        let cached = correction.filter(is_fresh).filter(|_| !is_new_term);
+        let is_fresh = |(queried_ms, _): &(u64, i64)| {
+            now_ms.saturating_sub(*queried_ms) < CLOCK_QUERY_PERIOD_MS
+        };
+        let cached = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
         if cached.is_none() {
             let clocks = server.consensus.clocks().await;
-            log_wrong_clocks(&clocks, &mut logged);
-            correction = clocks
+            log_wrong_clocks(&clocks, &mut last_logged);
+            clock_correction = clocks
                 .correction_ms
                 .map(|correction_ms| (now_ms, correction_ms));
         }
-        let Some((_, correction_ms)) = correction else {
+        let Some((_, correction_ms)) = clock_correction else {
             continue;
         };
         let recorded = server.consensus.view().fleet.downtime();
@@ -64,10 +65,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         if cached.is_some() {
             // Ask the voters again, because this node's clock may have been set in the meantime.
-            correction = None;
+            clock_correction = None;
             continue;
         }
-        let proposal = server.consensus.clock_note(is_new_term, correction_ms);
+        let proposal = server.consensus.clock_proposal(is_new_term, correction_ms);
         let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
             Ok(_) => recorded_term = Some(status.term),
@@ -77,9 +78,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Logs the nodes with wrong clocks whenever that set changes.
-fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
+fn log_wrong_clocks(clocks: &ClockComparison, last_logged: &mut Vec<NodeId>) {
     let wrong: Vec<NodeId> = clocks.wrong.iter().map(|(node, _)| *node).collect();
-    if wrong == *logged {
+    if wrong == *last_logged {
         return;
     }
     for (node, ahead_ms) in &clocks.wrong {
@@ -91,7 +92,7 @@ fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
              synchronization"
         );
     }
-    *logged = wrong;
+    *last_logged = wrong;
 }
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.
@@ -112,6 +113,7 @@ mod tests {
             wall_ms: 1_000_000,
             at_ms: 5_000,
         };
+        // The arguments are fleet time and wall time. The recorded offset is 995 000 ms, with a tolerance of 1 000 ms.
         assert!(!has_drifted(recorded, 5_000, 1_000_000));
         assert!(!has_drifted(recorded, 9_005_000, 10_000_900));
         assert!(has_drifted(recorded, 5_000, 1_001_001));

@@ -1,7 +1,7 @@
 //! Admission control: limits the number and the rate of connections.
 //!
-//! Refused clients get a retry delay that spreads them over time. Time and randomness are
-//! arguments.
+//! Refused clients get a retry delay that spreads their reconnects over time. The caller passes in the current time and
+//! random numbers, so the logic is deterministic.
 
 /// The admission state of one listener.
 #[derive(Debug)]
@@ -12,15 +12,15 @@ pub(super) struct Admission {
     /// Whether the process is close to its memory limit.
     is_memory_low: bool,
     /// The budget for new connections, in thousandths.
-    credit: u64,
+    accept_budget: u64,
     /// The estimated backlog of refused clients, in thousandths. It shrinks at the accept rate.
     backlog: u64,
     /// The budget for TLS handshakes with refused clients, in thousandths.
-    refusals: u64,
+    refusal_budget: u64,
     /// The budget for TLS handshakes with clients that recently failed to authenticate, in
     /// thousandths.
-    suspects: u64,
-    last_ms: u64,
+    suspect_budget: u64,
+    last_refill_ms: u64,
 }
 
 /// A new connection was refused.
@@ -31,13 +31,13 @@ pub(super) struct Overloaded {
 }
 
 /// The cost of one connection. Budgets are counted in thousandths of a connection.
-const ONE: u64 = 1000;
+const CONNECTION_COST: u64 = 1000;
 
 /// Handshakes that only deliver a refusal are limited to the accept rate divided by this number.
-const REFUSAL_SHARE: u64 = 2;
+const REFUSAL_DIVISOR: u64 = 2;
 
 /// Handshakes with clients that recently failed to authenticate are limited to the accept rate divided by this number.
-const SUSPECT_SHARE: u64 = 10;
+const SUSPECT_DIVISOR: u64 = 10;
 
 impl Admission {
     /// Creates the state with full budgets and no connections.
@@ -47,11 +47,12 @@ impl Admission {
             rate_per_second: rate_per_second.max(1),
             open: 0,
             is_memory_low: false,
-            credit: u64::from(rate_per_second.max(1)) * ONE,
+            accept_budget: u64::from(rate_per_second.max(1)) * CONNECTION_COST,
             backlog: 0,
-            refusals: (u64::from(rate_per_second) * ONE / REFUSAL_SHARE).max(ONE),
-            suspects: suspects_max(rate_per_second),
-            last_ms: now_ms,
+            refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR)
+                .max(CONNECTION_COST),
+            suspect_budget: suspect_budget_max(rate_per_second),
+            last_refill_ms: now_ms,
         }
     }
 
@@ -61,12 +62,13 @@ impl Admission {
     /// Fails if the connection limit or the accept rate is reached, or if memory is low.
     pub(super) fn admit(&mut self, now_ms: u64, random: u64) -> Result<(), Overloaded> {
         self.refill(now_ms);
-        if self.open < self.connections_max && self.credit >= ONE && !self.is_memory_low {
-            self.credit -= ONE;
+        let has_capacity = self.open < self.connections_max && !self.is_memory_low;
+        if has_capacity && self.accept_budget >= CONNECTION_COST {
+            self.accept_budget -= CONNECTION_COST;
             self.open += 1;
             return Ok(());
         }
-        self.backlog += ONE;
+        self.backlog += CONNECTION_COST;
         let rate = u64::from(self.rate_per_second);
         // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
@@ -76,13 +78,13 @@ impl Admission {
         })
     }
 
-    /// Whether a refused client gets a TLS handshake, so that it can be told when to retry.
-    /// Handshakes are expensive, so in a storm most connections are just closed.
+    /// Whether a refused client gets a TLS handshake, so that it can be told when to retry. Handshakes are expensive,
+    /// so during a flood of reconnects most connections are closed without one.
     pub(super) fn allows_refusal_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
-        let is_allowed = self.refusals >= ONE;
+        let is_allowed = self.refusal_budget >= CONNECTION_COST;
         if is_allowed {
-            self.refusals -= ONE;
+            self.refusal_budget -= CONNECTION_COST;
         }
         is_allowed
     }
@@ -91,17 +93,17 @@ impl Admission {
     /// after it sends a valid token.
     pub(super) fn allows_suspect_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
-        let is_allowed = self.suspects >= ONE;
+        let is_allowed = self.suspect_budget >= CONNECTION_COST;
         if is_allowed {
-            self.suspects -= ONE;
+            self.suspect_budget -= CONNECTION_COST;
         }
         is_allowed
     }
 
     /// Refunds the rate budget of an admitted connection that failed to authenticate.
     pub(super) fn refund(&mut self) {
-        let burst = u64::from(self.rate_per_second) * ONE;
-        self.credit = (self.credit + ONE).min(burst);
+        let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
+        self.accept_budget = (self.accept_budget + CONNECTION_COST).min(burst);
     }
 
     /// Records that an admitted connection has closed.
@@ -120,21 +122,21 @@ impl Admission {
     }
 
     fn refill(&mut self, now_ms: u64) {
-        let passed_ms = now_ms.saturating_sub(self.last_ms);
-        self.last_ms = self.last_ms.max(now_ms);
-        let earned = passed_ms.saturating_mul(u64::from(self.rate_per_second));
-        let burst = u64::from(self.rate_per_second) * ONE;
-        self.credit = self.credit.saturating_add(earned).min(burst);
+        let elapsed_ms = now_ms.saturating_sub(self.last_refill_ms);
+        self.last_refill_ms = self.last_refill_ms.max(now_ms);
+        let earned = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
+        let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
+        self.accept_budget = self.accept_budget.saturating_add(earned).min(burst);
         self.backlog = self.backlog.saturating_sub(earned);
-        let refusals = self.refusals.saturating_add(earned / REFUSAL_SHARE);
-        self.refusals = refusals.min((burst / REFUSAL_SHARE).max(ONE));
-        let suspects = self.suspects.saturating_add(earned / SUSPECT_SHARE);
-        self.suspects = suspects.min(suspects_max(self.rate_per_second));
+        let refusal_budget = self.refusal_budget.saturating_add(earned / REFUSAL_DIVISOR);
+        self.refusal_budget = refusal_budget.min((burst / REFUSAL_DIVISOR).max(CONNECTION_COST));
+        let suspect_budget = self.suspect_budget.saturating_add(earned / SUSPECT_DIVISOR);
+        self.suspect_budget = suspect_budget.min(suspect_budget_max(self.rate_per_second));
     }
 }
 
-fn suspects_max(rate_per_second: u32) -> u64 {
-    (u64::from(rate_per_second) * ONE / SUSPECT_SHARE).max(ONE)
+fn suspect_budget_max(rate_per_second: u32) -> u64 {
+    (u64::from(rate_per_second) * CONNECTION_COST / SUSPECT_DIVISOR).max(CONNECTION_COST)
 }
 
 #[cfg(test)]
@@ -176,7 +178,11 @@ mod tests {
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
         }
-        let last = *waits.keys().next_back().expect("a client was refused");
+        // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is 1 s plus up to 1.5 times that.
+        let last = *waits
+            .keys()
+            .next_back()
+            .expect("at least one client should be refused");
         assert!((9..=13).contains(&last), "{waits:?}");
         // Later refusals see a larger backlog, which flattens the peak.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");
@@ -195,7 +201,7 @@ mod tests {
         assert_eq!(count_allowed(&mut admission, 60_000), 50);
         assert!(
             Admission::new(1, 1, 0).allows_refusal_handshake(1000),
-            "at least one"
+            "even the lowest rate allows one handshake"
         );
     }
 

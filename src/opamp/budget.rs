@@ -10,7 +10,8 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 
-/// Smaller messages are not counted: they are bounded by the number of connections.
+/// The size above which a message counts against the budget. The memory for smaller messages is bounded by the number
+/// of connections.
 const LARGE_BYTES: u64 = 64 * 1024;
 
 /// The budget is counted in KiB, so that any size fits a permit count.
@@ -25,7 +26,7 @@ pub(super) struct MemoryBudget {
     units: Arc<Semaphore>,
     /// The single permit to finish a message in excess of the budget.
     overdraft: Arc<Semaphore>,
-    total: u32,
+    total_units: u32,
 }
 
 impl MemoryBudget {
@@ -33,12 +34,12 @@ impl MemoryBudget {
     pub(super) fn new(message_bytes_max: usize) -> Self {
         let largest = u64::try_from(message_bytes_max).unwrap_or(u64::MAX);
         let bytes = largest.saturating_mul(4).max(BUDGET_BYTES_MIN);
-        let total = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX >> 4);
-        let permits = usize::try_from(total).unwrap_or(Semaphore::MAX_PERMITS);
+        let total_units = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX >> 4);
+        let permits = usize::try_from(total_units).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             units: Arc::new(Semaphore::new(permits)),
             overdraft: Arc::new(Semaphore::new(1)),
-            total,
+            total_units,
         }
     }
 
@@ -48,8 +49,8 @@ impl MemoryBudget {
             budget: PollSemaphore::new(self.units.clone()),
             overdraft: PollSemaphore::new(self.overdraft.clone()),
             overdraft_permit: None,
-            total: self.total,
-            acquired: None,
+            total_units: self.total_units,
+            held_permit: None,
         }
     }
 }
@@ -60,8 +61,8 @@ pub(super) struct Reservation {
     budget: PollSemaphore,
     overdraft: PollSemaphore,
     overdraft_permit: Option<OwnedSemaphorePermit>,
-    total: u32,
-    acquired: Option<OwnedSemaphorePermit>,
+    total_units: u32,
+    held_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
@@ -72,8 +73,8 @@ impl Reservation {
         }
         let wanted = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .unwrap_or(u32::MAX)
-            .min(self.total);
-        let reserved = self.acquired.as_ref().map_or(0, |permit| {
+            .min(self.total_units);
+        let reserved = self.held_permit.as_ref().map_or(0, |permit| {
             u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
         });
         if wanted <= reserved || self.overdraft_permit.is_some() {
@@ -81,12 +82,12 @@ impl Reservation {
         }
         // The semaphores are never closed.
         match self.budget.poll_acquire_many(cx, wanted - reserved) {
-            Poll::Ready(Some(more)) => match &mut self.acquired {
+            Poll::Ready(Some(more)) => match &mut self.held_permit {
                 Some(permit) => permit.merge(more),
-                None => self.acquired = Some(more),
+                None => self.held_permit = Some(more),
             },
             Poll::Ready(None) => {}
-            Poll::Pending if self.acquired.is_none() => return Poll::Pending,
+            Poll::Pending if self.held_permit.is_none() => return Poll::Pending,
             Poll::Pending => self.overdraft_permit = ready!(self.overdraft.poll_acquire(cx)),
         }
         Poll::Ready(())
@@ -118,10 +119,11 @@ mod tests {
                 reservation.reserve(64 * 1024 * 1024).await;
             });
         }
-        let ended = async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
-        tokio::time::timeout(Duration::from_secs(5), ended)
+        let all_granted =
+            async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
+        tokio::time::timeout(Duration::from_secs(5), all_granted)
             .await
-            .expect("every reservation is granted");
+            .expect("every reservation should be granted");
         assert_eq!(budget.units.available_permits(), 256 * 1024);
     }
 
@@ -139,14 +141,14 @@ mod tests {
         drop(whole_budget);
         large.reserve(LARGE_BYTES + 1).await;
         large.reserve(10 * 1024 * 1024).await;
-        let acquired = large
-            .acquired
+        let held_permit = large
+            .held_permit
             .as_ref()
             .map(OwnedSemaphorePermit::num_permits);
         assert_eq!(
-            acquired,
+            held_permit,
             Some(10 * 1024),
-            "a growing message holds its size once"
+            "a growing message reserves only its latest size"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! HTTP content codings: negotiation and size-limited gzip (RFC 9110 §8.4 and §12.5.3; C-039 to
+//! HTTP content codings: negotiation and size-limited gzip (RFC 9110 §8.4 and §12.5.3; conformance rules C-039 to
 //! C-043, C-056).
 
 use std::io::{Read, Write};
@@ -39,7 +39,7 @@ pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
 
 /// Whether the client accepts gzip with at least the weight of `identity`.
 pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let (mut gzip, mut any, mut identity) = (None, None, None);
+    let (mut gzip, mut wildcard, mut identity) = (None, None, None);
     for value in headers.get_all(ACCEPT_ENCODING) {
         let Ok(value) = value.to_str() else { continue };
         for item in value.split(',') {
@@ -47,13 +47,13 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
             if is_gzip(token) {
                 gzip = Some(quality);
             } else if token == "*" {
-                any = Some(quality);
+                wildcard = Some(quality);
             } else if token.eq_ignore_ascii_case("identity") {
                 identity = Some(quality);
             }
         }
     }
-    let quality = gzip.or(any).unwrap_or(0);
+    let quality = gzip.or(wildcard).unwrap_or(0);
     quality > 0 && quality >= identity.unwrap_or(0)
 }
 
@@ -70,8 +70,8 @@ fn parse_weighted(item: &str) -> (&str, u16) {
 
 fn parse_thousandths(weight: &str) -> u16 {
     let (whole, fraction) = weight.split_once('.').unwrap_or((weight, ""));
-    let digits = fraction.len() <= 3 && fraction.bytes().all(|b| b.is_ascii_digit());
-    match (whole, digits) {
+    let is_valid_fraction = fraction.len() <= 3 && fraction.bytes().all(|b| b.is_ascii_digit());
+    match (whole, is_valid_fraction) {
         ("1", true) if fraction.bytes().all(|b| b == b'0') => 1000,
         ("0", true) => format!("{fraction:0<3}").parse().unwrap_or(0),
         (_, _) => 0,
@@ -176,9 +176,12 @@ mod tests {
     #[test]
     fn gzip_round_trips_within_the_limit() {
         let body = vec![42; 100_000];
-        let compressed = gzip(&body).expect("compresses");
+        let compressed = gzip(&body).expect("the body should compress");
         assert!(compressed.len() < 1000);
-        assert_eq!(gunzip(&compressed, 100_000).expect("decompresses"), body);
+        assert_eq!(
+            gunzip(&compressed, 100_000).expect("the body should decompress"),
+            body
+        );
         assert_eq!(gunzip(&compressed, 99_999), Err(GunzipError::TooLarge));
         assert_eq!(
             gunzip(&compressed[..compressed.len() - 1], 100_000),

@@ -1,7 +1,7 @@
-//! The interface between the transports and the agent server.
+//! The interface between the transports (WebSocket and HTTP polling) and the server that handles OpAMP messages.
 //!
-//! Transports handle framing, limits and timeouts without interpreting messages. [`AgentHandler`]
-//! interprets messages without knowing about sockets.
+//! Transports handle framing, limits and timeouts without interpreting messages. [`AgentHandler`] interprets messages
+//! and has no access to sockets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub enum CloseReason {
     SlowReader,
     /// The peer broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
     Violation,
-    /// The agent server requested it with [`Push::Close`].
+    /// The agent server requested the close with [`Push::Close`].
     ByUs,
     /// This node is draining; the peer was sent close code 1001.
     Draining,
@@ -61,7 +61,7 @@ pub enum Push {
     Close {
         /// Close code of RFC 6455, such as 1008.
         code: u16,
-        /// Text for the peer's log, ≤ 123 bytes; longer texts are cut.
+        /// The text for the peer's log. It is truncated to 123 bytes.
         reason: &'static str,
     },
 }
@@ -111,7 +111,7 @@ pub trait AgentHandler: Send + Sync + 'static {
         body: Bytes,
     ) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
 
-    /// Reports that a poll was refused with the retry delay `wait`. `uid` comes from its header.
+    /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
     fn poll_deferred(&self, uid: &str, wait: Duration);
 }
 
@@ -120,7 +120,7 @@ pub trait AgentHandler: Send + Sync + 'static {
 /// One task owns it and calls one method at a time. Futures of [`AgentConnection::message`] always
 /// run to completion.
 pub trait AgentConnection: Send + Sync + 'static {
-    /// Answers one binary message. Both directions include the header byte.
+    /// Answers one binary message. Both the message and the reply include the header byte.
     ///
     /// Messages are handled one at a time, in order (C-024). A reply must not exceed
     /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).

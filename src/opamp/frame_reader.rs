@@ -44,26 +44,26 @@ pub(super) struct FrameReader<S> {
     budget: MemoryBudget,
     frame: FramePosition,
     /// Bytes of following frames, already read.
-    ahead: Bytes,
-    /// Bytes of the message so far, announced by the headers of its frames.
+    read_ahead: Bytes,
+    /// The size of the current message so far, as announced by its frame headers.
     message_bytes: u64,
     /// Whether more frames of the message will follow.
-    unfinished: bool,
-    /// Allocated only for large messages.
+    has_more_frames: bool,
+    /// The current message's share of the memory budget. It is allocated only for large messages.
     reservation: Option<Box<Reservation>>,
 }
 
 impl<S> FrameReader<S> {
-    /// Reads from `ahead`, then from `stream`.
-    pub(super) fn new(stream: S, ahead: Bytes, budget: MemoryBudget) -> Self {
+    /// Reads from `read_ahead`, then from `stream`.
+    pub(super) fn new(stream: S, read_ahead: Bytes, budget: MemoryBudget) -> Self {
         Self {
             stream,
             budget,
             frame: FRAME_START,
             // Even an empty slice would keep the buffer of the HTTP server alive.
-            ahead: Bytes::copy_from_slice(&ahead),
+            read_ahead: Bytes::copy_from_slice(&read_ahead),
             message_bytes: 0,
-            unfinished: false,
+            has_more_frames: false,
             reservation: None,
         }
     }
@@ -76,7 +76,7 @@ impl<S> FrameReader<S> {
 
     /// Whether a complete final frame is buffered, so that the next read will not block.
     pub(super) fn has_frame_ahead(&self) -> bool {
-        let header = &self.ahead[..self.ahead.len().min(HEADER_BYTES_MAX)];
+        let header = &self.read_ahead[..self.read_ahead.len().min(HEADER_BYTES_MAX)];
         let frame_bytes = || {
             let payload = usize::try_from(payload_bytes(header)?).ok()?;
             header_bytes(header)?.checked_add(payload)
@@ -84,12 +84,12 @@ impl<S> FrameReader<S> {
         let is_final = header
             .first()
             .is_some_and(|first_byte| first_byte & FIN != 0);
-        is_final && frame_bytes().is_some_and(|bytes| bytes <= self.ahead.len())
+        is_final && frame_bytes().is_some_and(|bytes| bytes <= self.read_ahead.len())
     }
 
     /// Whether a message has begun and not ended.
     pub(super) fn is_inside_message(&self) -> bool {
-        self.unfinished || !matches!(self.frame, FramePosition::Header(_, 0))
+        self.has_more_frames || !matches!(self.frame, FramePosition::Header(_, 0))
     }
 
     /// Whether the message in progress waits for the byte budget of the node.
@@ -124,7 +124,7 @@ impl<S> FrameReader<S> {
                         continue;
                     };
                     let first_byte = header[0];
-                    self.begin(first_byte, payload);
+                    self.begin_frame(first_byte, payload);
                     if payload == 0 {
                         break;
                     }
@@ -135,7 +135,7 @@ impl<S> FrameReader<S> {
     }
 
     /// Starts a frame whose header is complete.
-    fn begin(&mut self, first_byte: u8, payload: u64) {
+    fn begin_frame(&mut self, first_byte: u8, payload: u64) {
         const OPCODE: u8 = 0x0F;
         const CONTROL: u8 = 0x08;
         self.frame = match payload {
@@ -149,7 +149,7 @@ impl<S> FrameReader<S> {
             self.message_bytes = 0;
         }
         self.message_bytes = self.message_bytes.saturating_add(payload);
-        self.unfinished = first_byte & FIN == 0;
+        self.has_more_frames = first_byte & FIN == 0;
     }
 
     /// Waits until the message fits the budget of the node.
@@ -165,10 +165,10 @@ impl<S> FrameReader<S> {
     }
 }
 
-/// First byte: the message ends with this frame.
+/// The bit in the first header byte that marks the last frame of a message.
 const FIN: u8 = 0x80;
 
-/// Second byte: the payload is masked.
+/// The bit in the second header byte that marks a masked payload.
 const MASKED: u8 = 0x80;
 
 /// Returns the size of the extended payload length, which follows the second byte.
@@ -210,14 +210,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         ready!(this.poll_budget(cx));
-        if !this.ahead.is_empty() {
+        if !this.read_ahead.is_empty() {
             // One read may contain thousands of tiny frames, so yield to other tasks.
             ready!(poll_proceed(cx)).made_progress();
-            let ahead = this.ahead.clone();
-            let copied = this.copy_frame(&ahead, buf);
-            this.ahead.advance(copied);
-            if this.ahead.is_empty() {
-                this.ahead = Bytes::new();
+            let read_ahead = this.read_ahead.clone();
+            let copied = this.copy_frame(&read_ahead, buf);
+            this.read_ahead.advance(copied);
+            if this.read_ahead.is_empty() {
+                this.read_ahead = Bytes::new();
             }
             return Poll::Ready(Ok(()));
         }
@@ -227,7 +227,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             let source = read.filled();
             let copied = this.copy_frame(source, buf);
             if copied < source.len() {
-                this.ahead = Bytes::copy_from_slice(&source[copied..]);
+                this.read_ahead = Bytes::copy_from_slice(&source[copied..]);
             }
             Poll::Ready(Ok(()))
         })
@@ -263,14 +263,21 @@ mod tests {
 
     const LIMIT: usize = 64 * 1024 * 1024;
 
-    /// A masked frame as a client sends it; the mask is zero, so that the payload stays readable.
+    /// Builds a masked frame as a client sends it. `first_byte` is the FIN bit (0x80) plus the opcode: 0 for a
+    /// continuation, 2 for binary, 9 for a ping.
+    ///
+    /// The mask is zero, so that the payload stays readable.
     fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
         let mut out = vec![first_byte];
         match payload.len() {
-            short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("fits into u8")),
+            short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("the length should fit")),
             medium @ 126..65_536 => {
                 out.push(0x80 | 126);
-                out.extend(u16::try_from(medium).expect("fits into u16").to_be_bytes());
+                out.extend(
+                    u16::try_from(medium)
+                        .expect("the length should fit")
+                        .to_be_bytes(),
+                );
             }
             long => {
                 out.push(0x80 | 127);
@@ -291,7 +298,7 @@ mod tests {
             frame(0x80, &[2; 70_000]),
             frame(0x82, b"x"),
         ];
-        let all: Vec<u8> = frames.concat();
+        let all_bytes: Vec<u8> = frames.concat();
         let ends: Vec<usize> = frames
             .iter()
             .scan(0, |end, frame| {
@@ -299,54 +306,81 @@ mod tests {
                 Some(*end)
             })
             .collect();
-        for (step, capacity) in [(1, 256), (7, 3), (1000, 256), (all.len(), 4096)] {
+        for (chunk_bytes, capacity) in [(1, 256), (7, 3), (1000, 256), (all_bytes.len(), 4096)] {
             let (mut client, server) = tokio::io::duplex(1 << 20);
             let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-            let sent = all.clone();
+            let sent = all_bytes.clone();
             let sender = Tasks::new().spawn(async move {
-                for chunk in sent.chunks(step) {
-                    client.write_all(chunk).await.expect("sends");
+                for chunk in sent.chunks(chunk_bytes) {
+                    client
+                        .write_all(chunk)
+                        .await
+                        .expect("the write should succeed");
                 }
                 client
             });
             let mut received: Vec<u8> = Vec::new();
-            let mut was_ahead = false;
+            let mut saw_buffered_frame = false;
             let mut buf = vec![0; capacity];
-            while received.len() < all.len() {
-                let read = reader.read(&mut buf).await.expect("reads");
+            while received.len() < all_bytes.len() {
+                let read = reader
+                    .read(&mut buf)
+                    .await
+                    .expect("the read should succeed");
                 let before = received.len();
                 received.extend(&buf[..read]);
                 let crossed = ends
                     .iter()
                     .any(|end| before < *end && received.len() > *end);
                 assert!(!crossed, "a read crossed the end of a frame");
-                was_ahead |= reader.has_frame_ahead();
+                saw_buffered_frame |= reader.has_frame_ahead();
             }
-            assert!(was_ahead || step < 1000, "whole frames are seen ahead");
-            assert_eq!(received, all);
+            assert!(
+                saw_buffered_frame || chunk_bytes < 1000,
+                "whole frames are seen ahead"
+            );
+            assert_eq!(received, all_bytes);
             assert!(!reader.is_inside_message());
-            drop(sender.await.expect("the sender finishes"));
+            drop(sender.await.expect("the sender should finish"));
         }
     }
 
-    /// Reads once.
-    async fn step(reader: &mut FrameReader<tokio::io::DuplexStream>, capacity: usize) -> usize {
+    /// Performs one read of at most `capacity` bytes and returns the number of bytes read.
+    async fn read_once(
+        reader: &mut FrameReader<tokio::io::DuplexStream>,
+        capacity: usize,
+    ) -> usize {
         let mut buf = vec![0; capacity];
-        reader.read(&mut buf).await.expect("reads")
+        reader
+            .read(&mut buf)
+            .await
+            .expect("the read should succeed")
     }
 
     #[tokio::test]
     async fn a_message_is_open_until_its_last_frame() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-        client.write_all(&frame(0x02, b"a")).await.expect("sends");
-        assert!(step(&mut reader, 256).await > 0);
+        client
+            .write_all(&frame(0x02, b"a"))
+            .await
+            .expect("the write should succeed");
+        assert!(read_once(&mut reader, 256).await > 0);
         assert!(reader.is_inside_message());
-        client.write_all(&frame(0x89, b"")).await.expect("sends");
-        assert!(step(&mut reader, 256).await > 0);
-        assert!(reader.is_inside_message(), "a ping ends nothing");
-        client.write_all(&frame(0x80, b"b")).await.expect("sends");
-        assert!(step(&mut reader, 256).await > 0);
+        client
+            .write_all(&frame(0x89, b""))
+            .await
+            .expect("the write should succeed");
+        assert!(read_once(&mut reader, 256).await > 0);
+        assert!(
+            reader.is_inside_message(),
+            "a ping does not end the message"
+        );
+        client
+            .write_all(&frame(0x80, b"b"))
+            .await
+            .expect("the write should succeed");
+        assert!(read_once(&mut reader, 256).await > 0);
         assert!(!reader.is_inside_message());
     }
 
@@ -360,14 +394,15 @@ mod tests {
         client
             .write_all(&frame(0x82, &[0; 100_000]))
             .await
-            .expect("sends");
-        assert_eq!(step(&mut reader, 14).await, 14, "the header");
-        let waits = tokio::time::timeout(Duration::from_millis(20), step(&mut reader, 256));
-        assert!(waits.await.is_err() && reader.waits_for_budget());
+            .expect("the write should succeed");
+        assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
+        let blocked_read =
+            tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
+        assert!(blocked_read.await.is_err() && reader.waits_for_budget());
         drop(other);
-        assert_eq!(step(&mut reader, 256).await, 256);
+        assert_eq!(read_once(&mut reader, 256).await, 256);
         reader.message_done();
-        step(&mut reader, 256).await;
+        read_once(&mut reader, 256).await;
         assert!(!reader.waits_for_budget());
     }
 }

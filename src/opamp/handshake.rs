@@ -70,7 +70,7 @@ pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Byte
     }
     let key = headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
     let accepted = key
-        .filter(|key| is_key(key))
+        .filter(|key| is_valid_key(key))
         .and_then(|key| HeaderValue::from_str(&derive_accept_key(key)).ok())
         .ok_or(UpgradeError::Invalid(
             "`Sec-WebSocket-Key` is not 16 bytes in base64",
@@ -93,7 +93,7 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
         .any(|item| item.trim().eq_ignore_ascii_case(token))
 }
 
-fn is_key(key: &[u8]) -> bool {
+fn is_valid_key(key: &[u8]) -> bool {
     base64::prelude::BASE64_STANDARD
         .decode(key)
         .is_ok_and(|nonce| nonce.len() == 16)
@@ -103,7 +103,7 @@ fn is_key(key: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    fn request(change: impl FnOnce(&mut http::Request<()>)) -> http::Request<()> {
+    fn request(modify: impl FnOnce(&mut http::Request<()>)) -> http::Request<()> {
         let mut request = http::Request::get("/v1/opamp")
             .header("host", "ampora.example:4320")
             .header("connection", "keep-alive, Upgrade")
@@ -111,20 +111,20 @@ mod tests {
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")
             .body(())
-            .expect("a request");
-        change(&mut request);
+            .expect("the request should be valid");
+        modify(&mut request);
         request
     }
 
-    fn status(change: impl FnOnce(&mut http::Request<()>)) -> u16 {
-        let answered = accept(&request(change));
-        let response = answered.unwrap_or_else(UpgradeError::into_response);
+    fn status(modify: impl FnOnce(&mut http::Request<()>)) -> u16 {
+        let result = accept(&request(modify));
+        let response = result.unwrap_or_else(UpgradeError::into_response);
         response.status().as_u16()
     }
 
     #[test]
     fn accept_key_matches_the_rfc_example() {
-        let response = accept(&request(|_| {})).expect("accepted");
+        let response = accept(&request(|_| {})).expect("the upgrade should be accepted");
         let accepted = response.headers().get(SEC_WEBSOCKET_ACCEPT);
         assert_eq!(
             accepted.map(HeaderValue::as_bytes),

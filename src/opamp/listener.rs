@@ -44,7 +44,7 @@ pub(super) struct OpampListener<A> {
     admission: Mutex<Admission>,
     client_limiters: Mutex<PerClientLimiter>,
     pending_slots: Arc<ConnectionSlots>,
-    connections: AtomicU64,
+    next_connection_number: AtomicU64,
 }
 
 impl<A: AgentHandler> OpampListener<A> {
@@ -64,16 +64,17 @@ impl<A: AgentHandler> OpampListener<A> {
             admission: Mutex::new(admission),
             client_limiters: Mutex::default(),
             pending_slots: ConnectionSlots::new(LISTENER, PENDING_MAX),
-            connections: AtomicU64::new(0),
+            next_connection_number: AtomicU64::new(0),
         }
     }
 
-    /// Returns a random delay for closing a socket during a drain, so that agents reconnect at
-    /// about half the accept rate. The rest is left for random peaks and for other agents.
+    /// Returns a random delay for closing a socket during a drain, so that agents reconnect at about half the accept
+    /// rate. The other half is left for bursts and other agents.
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
-        let pace = u64::from((self.limits.accept_rate / 2).max(1));
-        let time_to_readmit = Duration::from_millis(open.saturating_mul(1000) / pace);
+        let reconnects_per_second = u64::from((self.limits.accept_rate / 2).max(1));
+        let time_to_readmit =
+            Duration::from_millis(open.saturating_mul(1000) / reconnects_per_second);
         let spread_max = self.limits.drain.mul_f64(DRAIN_SHARE);
         let spread_ms =
             u64::try_from(time_to_readmit.min(spread_max).as_millis()).unwrap_or(u64::MAX);
@@ -131,14 +132,14 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     pub(super) shared: Arc<OpampListener<A>>,
     /// The source address. Behind a trusted proxy, each request may have a different client.
     client: IpAddr,
-    /// Unique within the process.
+    /// The connection number, unique within the process.
     pub(super) number: u64,
     state: Mutex<HttpState<A>>,
 }
 
 #[derive(Debug)]
 struct HttpState<A: AgentHandler> {
-    /// Held until the first request.
+    /// The slot among the pending connections, held until the first request.
     slot: Option<ConnectionSlot>,
     admission: AdmissionState<A>,
     limiter: MalformedLimiter,
@@ -240,7 +241,7 @@ pub fn serve<A: AgentHandler>(
 
 /// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
 fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
-    let overloaded = shared.pending_slots.taken() > PENDING_BUSY;
+    let overloaded = shared.pending_slots.in_use() > PENDING_BUSY;
     let Some(slot) = shared.pending_slots.take() else {
         // No slot can be freed, and there is no request to answer yet.
         rejected(RejectReason::Overload);
@@ -250,13 +251,15 @@ fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream,
         timeout if overloaded => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
         timeout => timeout,
     };
-    let arrival = NewConnection {
+    let new_connection = NewConnection {
         slot,
         stream,
         peer,
         timeout,
     };
-    shared.tasks.spawn(await_bytes(shared.clone(), arrival));
+    shared
+        .tasks
+        .spawn(wait_for_first_byte(shared.clone(), new_connection));
 }
 
 /// An accepted connection that has not sent any data.
@@ -269,22 +272,29 @@ struct NewConnection {
 }
 
 /// Waits for the first byte before allocating any TLS or HTTP state.
-async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: NewConnection) {
+async fn wait_for_first_byte<A: AgentHandler>(
+    shared: Arc<OpampListener<A>>,
+    new_connection: NewConnection,
+) {
     let stopping = shared.tasks.stopping();
-    let mut deadline = pin!(first_request_deadline(arrival.timeout, &arrival.slot));
+    let mut deadline = pin!(first_request_deadline(
+        new_connection.timeout,
+        &new_connection.slot
+    ));
     let mut first_byte = [0];
     tokio::select! {
-        // Peek, because a new stream is assumed to be readable. Errors surface on the next read.
-        _ = arrival.stream.peek(&mut first_byte) => {
+        // Peek instead of awaiting readiness, because a new stream is assumed to be readable. Errors surface on the
+        // next read.
+        _ = new_connection.stream.peek(&mut first_byte) => {
             if shared.acceptor.is_plain() && net::begins_tls(&first_byte) {
-                refused(arrival.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
+                refused(new_connection.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
         why = &mut deadline => return count_closed(why),
         () = stopping.cancelled() => return,
     }
-    // Boxed, so that silent connections do not pay for this large future.
-    Box::pin(handshake(shared, arrival, deadline)).await;
+    // Boxed, so that connections that send nothing do not allocate this large future.
+    Box::pin(handshake(shared, new_connection, deadline)).await;
 }
 
 /// Completes when the first request times out or the slot is reclaimed.
@@ -304,7 +314,7 @@ fn first_request_deadline(
 /// Performs the PROXY and TLS handshakes, then serves HTTP.
 async fn handshake<A: AgentHandler>(
     shared: Arc<OpampListener<A>>,
-    arrival: NewConnection,
+    new_connection: NewConnection,
     mut deadline: Pin<&mut impl Future<Output = CutReason>>,
 ) {
     let NewConnection {
@@ -312,7 +322,7 @@ async fn handshake<A: AgentHandler>(
         stream,
         peer,
         timeout,
-    } = arrival;
+    } = new_connection;
     let full_timeout = shared.limits.request_timeout;
     let (mut admission, tls_started) = (AdmissionState::Undecided, AtomicBool::new(false));
     let establishing = shared.acceptor.establish(stream, peer, |client| {
@@ -339,7 +349,7 @@ async fn handshake<A: AgentHandler>(
         Ok(accepted) => accepted,
         Err(why) => return report_handshake_failure(peer, &why),
     };
-    let restarted = match &admission {
+    let restarted_deadline = match &admission {
         AdmissionState::Undecided => None,
         AdmissionState::Admitted(_) | AdmissionState::Refused(_) => {
             Some(first_request_deadline(full_timeout, &slot))
@@ -347,7 +357,9 @@ async fn handshake<A: AgentHandler>(
     };
     let connection = Arc::new(HttpConnection {
         client: accepted.client,
-        number: shared.connections.fetch_add(1, Ordering::Relaxed),
+        number: shared
+            .next_connection_number
+            .fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {
             slot: Some(slot),
             admission,
@@ -355,7 +367,7 @@ async fn handshake<A: AgentHandler>(
         }),
         shared,
     });
-    match restarted {
+    match restarted_deadline {
         Some(deadline) => serve_http(connection, accepted, deadline).await,
         None => serve_http(connection, accepted, deadline).await,
     }
@@ -369,7 +381,7 @@ fn report_handshake_failure(peer: SocketAddr, why: &AcceptError) {
         AcceptError::Handshake(_) | AcceptError::Closed(_) => {}
     }
     let source = std::error::Error::source(why);
-    if let Some(reason) = reason(why) {
+    if let Some(reason) = failure_log_text(why) {
         let detail = source.map(ToString::to_string).unwrap_or_default();
         refused_with(peer.ip().to_canonical(), reason, &detail);
     }
@@ -381,7 +393,7 @@ fn report_handshake_failure(peer: SocketAddr, why: &AcceptError) {
 }
 
 /// Returns the log text for a failed handshake; `None` for disconnects and overload.
-fn reason(why: &AcceptError) -> Option<&'static str> {
+fn failure_log_text(why: &AcceptError) -> Option<&'static str> {
     match why {
         AcceptError::ProxyHeader => Some("its PROXY header is broken"),
         AcceptError::NotTls => Some("it does not use TLS, but opamp.tls is set"),

@@ -13,22 +13,22 @@ const CLIENTS_MAX: usize = 4096;
 const BURST: u64 = 16;
 
 /// The delay that each further malformed message adds, which allows four per second.
-const COST_MS: u64 = 250;
+const DELAY_PER_MESSAGE_MS: u64 = 250;
 
 /// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MalformedLimiter {
     /// The time at which all malformed messages so far would have arrived at the allowed rate.
-    paid_until_ms: u64,
+    caught_up_at_ms: u64,
 }
 
 impl MalformedLimiter {
     /// Records a malformed message and returns the delay for its reply.
     pub(super) fn delay_ms(&mut self, now_ms: u64) -> u64 {
-        self.paid_until_ms = self.paid_until_ms.max(now_ms) + COST_MS;
-        self.paid_until_ms
+        self.caught_up_at_ms = self.caught_up_at_ms.max(now_ms) + DELAY_PER_MESSAGE_MS;
+        self.caught_up_at_ms
             .saturating_sub(now_ms)
-            .saturating_sub(BURST * COST_MS)
+            .saturating_sub(BURST * DELAY_PER_MESSAGE_MS)
     }
 }
 
@@ -36,7 +36,7 @@ impl MalformedLimiter {
 #[derive(Debug, Default)]
 pub(super) struct PerClientLimiter {
     clients: BTreeMap<IpAddr, MalformedLimiter>,
-    others: MalformedLimiter,
+    shared_limiter: MalformedLimiter,
 }
 
 impl PerClientLimiter {
@@ -44,12 +44,14 @@ impl PerClientLimiter {
     pub(super) fn delay_ms(&mut self, client: IpAddr, now_ms: u64) -> u64 {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
             self.clients
-                .retain(|_, limiter| limiter.paid_until_ms > now_ms);
+                .retain(|_, limiter| limiter.caught_up_at_ms > now_ms);
         }
         let limiter = if self.clients.len() < CLIENTS_MAX {
             self.clients.entry(client).or_default()
         } else {
-            self.clients.get_mut(&client).unwrap_or(&mut self.others)
+            self.clients
+                .get_mut(&client)
+                .unwrap_or(&mut self.shared_limiter)
         };
         limiter.delay_ms(now_ms)
     }
@@ -87,8 +89,11 @@ mod tests {
         for _ in 0..BURST {
             assert_eq!(limiter.delay_ms(1_000), 0);
         }
-        assert_eq!(limiter.delay_ms(1_000), COST_MS);
-        assert_eq!(limiter.delay_ms(1_000 + COST_MS), COST_MS);
+        assert_eq!(limiter.delay_ms(1_000), DELAY_PER_MESSAGE_MS);
+        assert_eq!(
+            limiter.delay_ms(1_000 + DELAY_PER_MESSAGE_MS),
+            DELAY_PER_MESSAGE_MS
+        );
         assert_eq!(limiter.delay_ms(60_000), 0, "the budget refills");
     }
 }

@@ -1,6 +1,6 @@
 //! The OpAMP listener with its WebSocket and plain HTTP transports.
 //!
-//! This module only moves bytes. An implementation of [`AgentHandler`] interprets them.
+//! This module only transports messages. An implementation of [`AgentHandler`] interprets them.
 
 mod admission;
 mod budget;

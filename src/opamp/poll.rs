@@ -1,4 +1,5 @@
-//! Handles one HTTP poll: reads and decompresses the body within its limits, and encodes the reply.
+//! Handles one poll, which is a request from an agent that uses plain HTTP: reads and decompresses the body within its
+//! limits, and encodes the reply.
 
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
@@ -13,8 +14,8 @@ use super::listener::OpampListener;
 use super::reply;
 use crate::telemetry::frames::{RejectReason, rejected};
 
-/// Larger compressed bodies are decompressed on a blocking thread. Gzip expands at most 1032 times,
-/// so smaller ones take about 2 ms at worst.
+/// Larger compressed bodies are decompressed on a blocking thread. Gzip expands data by a factor of at most 1032, so
+/// smaller bodies take about 2 ms at worst.
 const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
 /// Answers one poll. Also returns whether it was malformed.
@@ -25,7 +26,7 @@ pub(super) async fn respond<A: AgentHandler>(
 ) -> (Response<Full<Bytes>>, bool) {
     let accepts_gzip = coding::accepts_gzip(request.headers());
     let mut reservation = shared.budget.reservation();
-    let body = match read(shared, &mut reservation, request).await {
+    let body = match read_body(shared, &mut reservation, request).await {
         Ok(body) => body,
         Err(refused) => return refused.into_response(),
     };
@@ -98,7 +99,7 @@ impl BodyError {
     }
 }
 
-async fn read<A: AgentHandler>(
+async fn read_body<A: AgentHandler>(
     shared: &OpampListener<A>,
     reservation: &mut Reservation,
     request: Request<Incoming>,
@@ -108,7 +109,7 @@ async fn read<A: AgentHandler>(
     if content_length(request.headers()).is_some_and(|bytes| bytes > limit as u64) {
         return Err(BodyError::TooLarge);
     }
-    let collecting = collect(reservation, request.into_body(), limit);
+    let collecting = collect_body(reservation, request.into_body(), limit);
     let body = tokio::time::timeout(shared.limits.body_timeout, collecting)
         .await
         .map_err(|_| BodyError::TooSlow)??;
@@ -118,7 +119,7 @@ async fn read<A: AgentHandler>(
     }
 }
 
-async fn collect(
+async fn collect_body(
     reservation: &mut Reservation,
     mut body: Incoming,
     limit: usize,
@@ -164,10 +165,10 @@ async fn decompress<A: AgentHandler>(
     } else {
         // The decompressed size is unknown, so reserve the maximum.
         reservation.reserve(limit as u64).await;
-        let unpacking = shared
+        let decompressing = shared
             .tasks
             .spawn_blocking(move || coding::gunzip(&compressed, limit));
-        unpacking.await.unwrap_or(Err(GunzipError::Broken))
+        decompressing.await.unwrap_or(Err(GunzipError::Broken))
     };
     decompressed.map_err(|why| match why {
         GunzipError::Broken => BodyError::BrokenGzip,

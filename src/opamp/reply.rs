@@ -44,7 +44,7 @@ pub(super) fn overloaded(seconds: u64) -> Response<Full<Bytes>> {
     response
 }
 
-/// Builds the 503 for a poll that the agent's owner did not answer.
+/// Builds the 503 for a poll that was forwarded to the node that owns the agent's session, but not answered.
 pub(super) fn unanswered(seconds: u64) -> Response<Full<Bytes>> {
     let mut response = text(
         StatusCode::SERVICE_UNAVAILABLE,

@@ -42,10 +42,11 @@ pub(super) async fn respond<A: AgentHandler>(
             "requests from web pages are not allowed on the agents' port",
         );
     }
-    // Refusals come before admission and close the connection, so they use no capacity.
+    // Requests with a wrong path or token are refused before admission and their connection is closed, so they use no
+    // capacity.
     let path = request.uri().path();
     if path != connection.shared.limits.path {
-        // Only log likely agents; health checks of load balancers use other paths too.
+        // Log only requests that probably come from agents, because load balancers' health checks also use other paths.
         if is_protobuf(headers) || handshake::is_upgrade(headers) {
             refused_with(
                 client,
@@ -59,7 +60,7 @@ pub(super) async fn respond<A: AgentHandler>(
         Ok(token) => token,
         Err(denied) => {
             connection.refund();
-            refused(client, reason(denied, headers));
+            refused(client, failure_log_text(denied, headers));
             return reply::denied(denied);
         }
     };
@@ -74,7 +75,7 @@ pub(super) async fn respond<A: AgentHandler>(
         if request.method() != Method::POST {
             return reply::wrong_method();
         }
-        return exchange(connection, token, request).await;
+        return handle_poll(connection, token, request).await;
     }
     if handshake::is_upgrade(headers) {
         return match handshake::accept(&request) {
@@ -96,7 +97,7 @@ pub(super) async fn respond<A: AgentHandler>(
 }
 
 /// Returns the log text for an authentication failure.
-fn reason(denied: AuthFailure, headers: &HeaderMap) -> &'static str {
+fn failure_log_text(denied: AuthFailure, headers: &HeaderMap) -> &'static str {
     match denied {
         AuthFailure::TooMany(_) => "too many requests without a valid enrollment token",
         AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => {
@@ -106,7 +107,7 @@ fn reason(denied: AuthFailure, headers: &HeaderMap) -> &'static str {
     }
 }
 
-/// Tells the handler about a refused poll, so that the agent does not go stale while it waits.
+/// Reports a refused poll to the handler, so that the agent is not marked as stale while it waits to retry.
 fn report_deferred_poll<A: AgentHandler>(
     connection: &HttpConnection<A>,
     headers: &HeaderMap,
@@ -119,7 +120,7 @@ fn report_deferred_poll<A: AgentHandler>(
     }
 }
 
-async fn exchange<A: AgentHandler>(
+async fn handle_poll<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
     token: Option<Arc<str>>,
     request: Request<Incoming>,

@@ -1,4 +1,5 @@
-//! Serves one WebSocket: handles messages in order, writes replies and pushes, pings, and closes.
+//! Serves one WebSocket: handles messages in order, writes replies and server-initiated messages (pushes), sends pings,
+//! and closes the socket.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -53,7 +54,7 @@ pub(super) fn open<A: AgentHandler>(
     let client = connection.client(request.headers());
     let connection = connection.clone();
     let shared = connection.shared.clone();
-    // Rare paths are boxed, because every idle agent pays for the size of the task.
+    // Rare paths are boxed, because the task's size is allocated for every agent, even an idle one.
     let opening = Box::pin(async move {
         let upgraded = upgrading.await.ok()?;
         let Ok(parts) = upgraded.downcast::<TokioIo<UpgradableStream>>() else {
@@ -75,7 +76,7 @@ pub(super) fn open<A: AgentHandler>(
             shared.tasks.stopping().cancelled().await;
             tokio::time::sleep(shared.drain_delay()).await;
         });
-        while socket.serve(draining.as_mut()).await == AfterServe::Rewrap {
+        while socket.serve(draining.as_mut()).await == AfterServe::ReplaceBuffers {
             socket = Box::pin(socket.replace_buffers()).await;
         }
         Box::pin(socket.finish()).await;
@@ -96,9 +97,9 @@ struct Socket<C, S> {
     /// Ping intervals since the current, incomplete message began.
     unfinished_intervals: u8,
     /// Whether the buffers have grown for a large message.
-    grown: bool,
+    buffers_grown: bool,
     /// Whether written messages are still buffered. Replies to pipelined messages share a flush.
-    unflushed: bool,
+    needs_flush: bool,
     /// The close reason, valid once the socket has closed.
     close_reason: CloseReason,
 }
@@ -107,7 +108,7 @@ struct Socket<C, S> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AfterServe {
     /// Continue with new buffers.
-    Rewrap,
+    ReplaceBuffers,
     /// The socket has closed.
     End,
 }
@@ -135,8 +136,8 @@ where
             limiter: MalformedLimiter::default(),
             quiet_intervals: 0,
             unfinished_intervals: 0,
-            grown: false,
-            unflushed: false,
+            buffers_grown: false,
+            needs_flush: false,
             close_reason: CloseReason::Lost,
         }
     }
@@ -145,18 +146,18 @@ where
     async fn serve(&mut self, mut draining: Pin<&mut impl Future<Output = ()>>) -> AfterServe {
         let reason = loop {
             match self.push_and_flush().await {
-                // The library holds the beginning of an incomplete message.
-                Ok(true) if self.grown && !self.stream.get_ref().is_inside_message() => {
-                    return AfterServe::Rewrap;
+                // Do not replace the buffers while they hold the beginning of an incomplete message.
+                Ok(true) if self.buffers_grown && !self.stream.get_ref().is_inside_message() => {
+                    return AfterServe::ReplaceBuffers;
                 }
                 Ok(_) => {}
                 Err(reason) => break reason,
             }
-            // Incoming messages are polled first, as they are the hot path. This starves nothing:
-            // pushes were handled above, and the runtime makes a busy socket yield.
+            // Incoming messages are polled first, as they are the hot path. The other branches cannot starve: pushes
+            // were handled above, and the runtime makes a busy socket yield.
             let result = tokio::select! {
                 biased;
-                incoming = self.stream.next() => self.incoming(incoming).await,
+                incoming = self.stream.next() => self.handle_incoming(incoming).await,
                 () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
                 // Timers must fire even if a busy client exhausts the task's cooperative budget.
                 _ = unconstrained(self.ping.tick()) => self.tick().await,
@@ -188,22 +189,22 @@ where
         {
             self.push(push).await?;
         }
-        let must_flush = self.unflushed && !self.stream.get_ref().has_frame_ahead();
+        let must_flush = self.needs_flush && !self.stream.get_ref().has_frame_ahead();
         if must_flush {
             with_timeout(self.write_timeout, self.stream.flush()).await?;
-            self.unflushed = false;
+            self.needs_flush = false;
             self.agents.written();
         }
         Ok(must_flush)
     }
 
-    async fn incoming(
+    async fn handle_incoming(
         &mut self,
         incoming: Option<Result<Message, Error>>,
     ) -> Result<(), CloseReason> {
         self.quiet_intervals = 0;
         match incoming {
-            Some(Ok(Message::Binary(payload))) => self.message(payload).await,
+            Some(Ok(Message::Binary(payload))) => self.handle_message(payload).await,
             Some(Ok(Message::Text(_))) => {
                 rejected(RejectReason::Malformed);
                 self.close(CloseCode::Unsupported, "messages are binary")
@@ -216,7 +217,7 @@ where
                 Ok(())
             }
             Some(Ok(Message::Close(_))) => {
-                self.until_closed().await;
+                self.wait_until_closed().await;
                 Err(CloseReason::ByPeer)
             }
             // The library never returns raw frames.
@@ -226,9 +227,9 @@ where
         }
     }
 
-    async fn message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
+    async fn handle_message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
         self.unfinished_intervals = 0;
-        self.grown |= payload.len() > READ_BUFFER_BYTES;
+        self.buffers_grown |= payload.len() > READ_BUFFER_BYTES;
         let response = self.agents.message(payload).await;
         self.stream.get_mut().message_done();
         if response.malformed {
@@ -288,7 +289,7 @@ where
             );
             return Ok(());
         }
-        self.grown |= bytes.len() > READ_BUFFER_BYTES;
+        self.buffers_grown |= bytes.len() > READ_BUFFER_BYTES;
         if bytes.len() <= FRAME_BYTES {
             with_timeout(self.write_timeout, self.stream.feed(Message::Binary(bytes))).await?;
         } else {
@@ -296,11 +297,11 @@ where
                 + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
             let feeding = Box::pin(tokio::time::timeout(
                 total_timeout,
-                feed(&mut self.stream, bytes, self.write_timeout),
+                write_fragments(&mut self.stream, bytes, self.write_timeout),
             ));
             feeding.await.map_err(|_| slow_reader())??;
         }
-        self.unflushed = true;
+        self.needs_flush = true;
         Ok(())
     }
 
@@ -312,12 +313,12 @@ where
         };
         let close = self.stream.send(Message::Close(Some(frame)));
         if with_timeout(CLOSE_WAIT, close).await.is_ok() {
-            self.until_closed().await;
+            self.wait_until_closed().await;
         }
     }
 
     /// Reads until the closing handshake completes or times out.
-    async fn until_closed(&mut self) {
+    async fn wait_until_closed(&mut self) {
         let closing = async { while let Some(Ok(_)) = self.stream.next().await {} };
         drop(tokio::time::timeout(CLOSE_WAIT, closing).await);
     }
@@ -365,7 +366,7 @@ where
     async fn replace_buffers(mut self: Box<Self>) -> Box<Self> {
         let limit = self.message_bytes_max;
         self.stream = wrap_in_websocket(self.stream.into_inner(), limit).await;
-        self.grown = false;
+        self.buffers_grown = false;
         self
     }
 }
@@ -383,7 +384,7 @@ async fn wrap_in_websocket<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Writes a message in fragments, each of which must be accepted within `fragment_timeout`.
-async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
+async fn write_fragments<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut WebSocketStream<FrameReader<S>>,
     bytes: Bytes,
     fragment_timeout: Duration,

@@ -1,4 +1,4 @@
-//! A position in several regions at once, for `continue` tokens and event ids.
+//! A cursor that stores one position for each region (Ampora cluster). It is used in `continue` tokens and event ids.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The ways in which a call to another region fails.
+//! Errors of calls to another region, that is, another Ampora cluster.
 
 use std::io;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use serde::Deserialize;
 /// The maximum number of characters that an error message quotes from another region's answer.
 const QUOTED_CHARS_MAX: usize = 512;
 
-/// A failed call. The messages continue a sentence that names the region.
+/// A failed call. Each message follows the name of the region, so "it" in a message means that region.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// No node accepted a connection.
     #[error("cannot connect: {0}")]
     Connect(String),
-    /// The region does not know the key of the caller.
+    /// The region does not trust the caller's key.
     #[error(
         "it does not accept this node's key: the invitation was removed, or this cluster was restored or replaced"
     )]
     KeyRefused,
-    /// A node with another key has the address of the region.
+    /// The node at the region's address presented an unknown key.
     #[error(
         "the node at {0} has an unknown key: the region was restored or replaced, or a proxy ends the TLS connection"
     )]
@@ -43,7 +43,7 @@ pub enum CallError {
     /// The region answered with a problem document.
     #[error("{detail}")]
     Refused {
-        /// The code of the problem, which this version may not know.
+        /// The error code, which may be unknown to this version of Ampora.
         code: String,
         /// The description of the problem.
         detail: String,

@@ -1,4 +1,4 @@
-//! Splits an event stream into frames, and writes them again with the name of their region.
+//! Parses the server-sent events of another region (Ampora cluster) into frames, and adds the region's name to each.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -54,7 +54,7 @@ impl Frame {
     }
 }
 
-/// Collects the chunks of a stream until frames are complete.
+/// A parser that buffers the chunks of a stream until they form complete frames.
 #[derive(Debug, Default)]
 pub(crate) struct FrameParser {
     line: Vec<u8>,
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_do_not_depend_on_chunks() {
+    fn parsing_does_not_depend_on_chunk_boundaries() {
         let stream = b"event: x\ndata: {\"at\":\"t\",\"kind\":\"group.deleted\",\"object\":{\r\"a\":1}}\nid: 7\n\n: hi\n\n";
         for size in 1..=stream.len() {
             let (mut parser, mut text) = (FrameParser::default(), String::new());
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_lines_and_injected_ones_are_refused() {
+    fn oversized_and_injected_lines_are_refused() {
         let kind = "data: {\"at\":\"\",\"kind\":\"agent.\\nid: 1\",\"object\":{}}\n\n";
         for stream in [kind, "id: 1~us~2\n\n", &"x".repeat(FRAME_BYTES_MAX + 1)] {
             FrameParser::default().push(stream.as_bytes()).unwrap_err();

@@ -1,4 +1,5 @@
-//! One HTTP/2 connection to any node of a region, with limits on every call.
+//! The client for another region (Ampora cluster): one HTTP/2 connection to any of its nodes, with time and size limits
+//! on every call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,8 @@ const STREAMS_MAX: usize = 64;
 const WINDOW_BYTES: u32 = 256 * 1024;
 /// The delay between connection attempts to successive addresses.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);
-/// The idle time before a ping, and also the timeout for its answer. Pings end the streams of a dead connection.
+/// The idle time before a ping, and also the timeout for its answer. An unanswered ping closes the connection and its
+/// streams.
 const PING_AFTER: Duration = Duration::from_secs(10);
 /// The maximum size of a problem document.
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
@@ -47,22 +49,22 @@ pub struct Link {
     state: Mutex<LinkState>,
     /// Held while connecting, so that concurrent calls share one connection.
     connecting: tokio::sync::Mutex<()>,
-    streams: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct LinkState {
     roster: Roster,
     sender: Option<Sender>,
-    /// Cancelled when the connection is given up.
-    abandoned: CancellationToken,
+    /// Cancelled when the connection is discarded.
+    disconnected: CancellationToken,
     /// The position of the address to try first.
-    first: usize,
+    first_address: usize,
 }
 
 impl LinkState {
     fn disconnect(&mut self) -> bool {
-        std::mem::take(&mut self.abandoned).cancel();
+        std::mem::take(&mut self.disconnected).cancel();
         self.sender.take().is_some()
     }
 }
@@ -70,7 +72,7 @@ impl LinkState {
 /// The body of an event stream.
 pub(crate) struct RegionEvents {
     body: Incoming,
-    abandoned: CancellationToken,
+    disconnected: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -78,7 +80,10 @@ impl RegionEvents {
     /// Returns the next chunk. The stream ends when the link disconnects, because the remote node may no longer belong
     /// to its cluster.
     pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
-        let frame = self.abandoned.run_until_cancelled(self.body.frame()).await;
+        let frame = self
+            .disconnected
+            .run_until_cancelled(self.body.frame())
+            .await;
         frame??.ok()?.into_data().ok()
     }
 }
@@ -87,18 +92,18 @@ impl Link {
     /// Creates a client that authenticates with `key` and trusts only the keys of `roster`.
     pub fn new(name: Arc<str>, key: Arc<NodeKey>, roster: Roster) -> Self {
         // Derive the first address from this node's key, to spread connections over the region's nodes.
-        let first = usize::from(key.key_hash()[0]);
+        let first_address = usize::from(key.key_hash()[0]);
         Self {
             name,
             key,
             state: Mutex::new(LinkState {
                 roster,
                 sender: None,
-                abandoned: CancellationToken::new(),
-                first,
+                disconnected: CancellationToken::new(),
+                first_address,
             }),
             connecting: tokio::sync::Mutex::default(),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
         }
     }
 
@@ -107,7 +112,8 @@ impl Link {
         self.state.lock().roster.clone()
     }
 
-    /// Adopts a later roster. The next call connects again, because the current node may have been removed.
+    /// Replaces the roster (the region's keys and addresses) if `roster` is newer. The next call connects again,
+    /// because the current node may have been removed.
     pub(crate) fn learn(&self, roster: &Roster) {
         let mut state = self.state.lock();
         if roster.supersedes(&state.roster) {
@@ -124,16 +130,19 @@ impl Link {
     /// Sends a request and returns a successful answer of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// Fails if the region refuses the request, or its answer is not complete in the time `within`.
+    /// Fails if the region refuses the request, or its answer is not complete within `time_limit`.
     pub async fn call(
         &self,
         request: Request<Bytes>,
-        within: Duration,
+        time_limit: Duration,
         bytes_max: usize,
     ) -> Result<Response<Bytes>, CallError> {
-        self.measured(within, async {
+        self.run_with_timeout(time_limit, async {
             let (head, body) = self.send(request).await?.into_parts();
-            Ok(Response::from_parts(head, collect(body, bytes_max).await?))
+            Ok(Response::from_parts(
+                head,
+                collect_body(body, bytes_max).await?,
+            ))
         })
         .await
     }
@@ -142,32 +151,32 @@ impl Link {
     pub(crate) async fn open(
         &self,
         request: Request<Bytes>,
-        within: Duration,
+        time_limit: Duration,
     ) -> Result<RegionEvents, CallError> {
-        self.measured(within, async {
-            let permit = Arc::clone(&self.streams)
+        self.run_with_timeout(time_limit, async {
+            let permit = Arc::clone(&self.stream_permits)
                 .try_acquire_owned()
                 .map_err(|_| CallError::Busy)?;
-            let abandoned = self.state.lock().abandoned.clone();
+            let disconnected = self.state.lock().disconnected.clone();
             let body = self.send(request).await?.into_body();
             Ok(RegionEvents {
                 body,
-                abandoned,
+                disconnected,
                 _permit: permit,
             })
         })
         .await
     }
 
-    async fn measured<T>(
+    async fn run_with_timeout<T>(
         &self,
-        within: Duration,
+        time_limit: Duration,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let began = SystemClock.micros();
-        let result = timeout(within, call)
+        let result = timeout(time_limit, call)
             .await
-            .unwrap_or(Err(CallError::Timeout(within)));
+            .unwrap_or(Err(CallError::Timeout(time_limit)));
         let outcome = result.as_ref().map_or_else(CallError::outcome, |_| "ok");
         telemetry::regions::requested(&self.name, outcome, SystemClock.elapsed(began));
         result
@@ -183,21 +192,21 @@ impl Link {
         if status.is_success() {
             return Ok(response);
         }
-        let body = collect(response.into_body(), PROBLEM_BYTES_MAX).await?;
+        let body = collect_body(response.into_body(), PROBLEM_BYTES_MAX).await?;
         Err(CallError::of_answer(status, &body))
     }
 
     async fn sender(&self) -> Result<Sender, CallError> {
         let _connecting = self.connecting.lock().await;
-        let (roster, first) = {
+        let (roster, first_address) = {
             let state = self.state.lock();
             if let Some(sender) = state.sender.as_ref().filter(|sender| !sender.is_closed()) {
                 return Ok(sender.clone());
             }
-            (state.roster.clone(), state.first)
+            (state.roster.clone(), state.first_address)
         };
         let mut attempts = FuturesUnordered::new();
-        for (rank, position) in (0..).zip(first..first + roster.addresses.len()) {
+        for (rank, position) in (0..).zip(first_address..first_address + roster.addresses.len()) {
             attempts.push(self.connect(
                 &roster,
                 position % roster.addresses.len(),
@@ -209,7 +218,7 @@ impl Link {
             match attempt {
                 Ok((position, sender)) => {
                     let mut state = self.state.lock();
-                    (state.sender, state.first) = (Some(sender.clone()), position + 1);
+                    (state.sender, state.first_address) = (Some(sender.clone()), position + 1);
                     return Ok(sender);
                 }
                 // Prefer an error about keys, which is more informative than an unreachable node.
@@ -248,7 +257,7 @@ impl Link {
 }
 
 /// Reads a body, and stops as soon as it is known to be too large.
-async fn collect(mut body: Incoming, bytes_max: usize) -> Result<Bytes, CallError> {
+async fn collect_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, CallError> {
     let mut bytes = Vec::new();
     while body.size_hint().lower().saturating_add(bytes.len() as u64) <= bytes_max as u64 {
         let Some(frame) = body.frame().await else {

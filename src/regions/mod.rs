@@ -1,7 +1,7 @@
-//! Other clusters: the connection to each region, and the merging of their answers. See `docs/regions.md`.
+//! Connects to other Ampora clusters, called regions, and merges their responses. See `docs/regions.md`.
 //!
-//! A region is authenticated, but not trusted to behave: every answer is limited in size and time, and parsed before
-//! it is used.
+//! A region is authenticated, but may still send faulty data: every answer is limited in size and time, and parsed
+//! before it is used.
 
 pub(crate) mod cursor;
 pub(crate) mod error;

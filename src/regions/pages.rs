@@ -1,7 +1,7 @@
-//! Merges one page of each region into one page.
+//! Merges the paginated lists of several regions (Ampora clusters) into a single page.
 //!
-//! A region sends the position of each item with its page. The next page continues each region after its last merged
-//! item. No state is kept between pages, and no item is skipped if a region is temporarily unreachable.
+//! A region sends the position of each item with its page. For the next page, each region resumes after its last item
+//! that was merged. No state is kept between pages, and no item is skipped if a region is temporarily unreachable.
 
 use std::sync::Arc;
 
@@ -50,23 +50,29 @@ pub(crate) fn merge(
     limit: usize,
     cursor: &mut Cursor,
 ) -> (String, bool) {
-    let mut used = vec![0; pages.len()];
+    let mut merged_counts = vec![0; pages.len()];
     let mut items = Vec::new();
     while items.len() < limit {
-        let heads = pages.iter().enumerate().filter_map(|(at, (region, page))| {
-            let Position(order, token) = page.positions.get(used[at])?;
-            Some((order, region, token, at))
-        });
-        let Some((_, region, token, at)) = heads.min() else {
+        let next_items = pages
+            .iter()
+            .enumerate()
+            .filter_map(|(index, (region, page))| {
+                let Position(order, token) = page.positions.get(merged_counts[index])?;
+                Some((order, region, token, index))
+            });
+        let Some((_, region, token, index)) = next_items.min() else {
             break;
         };
-        items.push(with_region(pages[at].1.items[used[at]].get(), region));
+        items.push(with_region(
+            pages[index].1.items[merged_counts[index]].get(),
+            region,
+        ));
         cursor.set(region, token);
-        used[at] += 1;
+        merged_counts[index] += 1;
     }
-    let mut rests = pages.iter().zip(used);
+    let mut remaining = pages.iter().zip(merged_counts);
     let has_more =
-        rests.any(|((_, page), used)| used < page.items.len() || page.r#continue.is_some());
+        remaining.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
     (format!("[{}]", items.join(",")), has_more)
 }
 
@@ -77,9 +83,9 @@ pub(crate) fn with_region(object: &str, region: &str) -> String {
 
 /// Appends a field to the text of a JSON object. It comes last, so it overrides a field of the same name.
 pub(crate) fn with_field(object: &str, name: &str, json: &str) -> String {
-    let open = object.strip_suffix('}').unwrap_or(object).trim_end();
-    let comma = if open == "{" { "" } else { "," };
-    format!("{open}{comma}\"{name}\":{json}}}")
+    let unclosed = object.strip_suffix('}').unwrap_or(object).trim_end();
+    let comma = if unclosed == "{" { "" } else { "," };
+    format!("{unclosed}{comma}\"{name}\":{json}}}")
 }
 
 #[cfg(test)]
@@ -112,13 +118,13 @@ mod tests {
     ) -> Vec<(u64, String)> {
         let (mut cursor, mut merged) = (Cursor::default(), Vec::new());
         for number in 0.. {
-            let is_away = outage == Some(number);
-            let answering = regions.iter().enumerate().skip(is_away.into());
+            let is_outage = outage == Some(number);
+            let answering = regions.iter().enumerate().skip(is_outage.into());
             let bodies: Vec<_> = answering
-                .map(|(at, keys)| {
+                .map(|(index, keys)| {
                     (
-                        at.to_string(),
-                        page_of(keys, cursor.get(&at.to_string()), limit),
+                        index.to_string(),
+                        page_of(keys, cursor.get(&index.to_string()), limit),
                     )
                 })
                 .collect();
@@ -138,8 +144,8 @@ mod tests {
                     item["region"].as_str().unwrap().to_owned(),
                 ));
             }
-            // A client repeats an incomplete last page, and skips the items that it has.
-            if !has_more && !is_away {
+            // A client repeats an incomplete last page, and skips the items that it already has.
+            if !has_more && !is_outage {
                 break;
             }
             cursor = Cursor::parse(&cursor.to_string()).unwrap_or_default();
@@ -153,8 +159,8 @@ mod tests {
         #[test]
         fn pages_hold_every_item_once(regions in vec(btree_set(0..20_u8, 0..12), 1..5), limit in 1..8_usize, outage in 0..4_usize) {
             let mut expected = Vec::new();
-            for (at, keys) in regions.iter().enumerate() {
-                expected.extend(keys.iter().map(|key| (u64::from(*key), at.to_string())));
+            for (index, keys) in regions.iter().enumerate() {
+                expected.extend(keys.iter().map(|key| (u64::from(*key), index.to_string())));
             }
             expected.sort();
             prop_assert_eq!(&read_all(&regions, limit, None), &expected);
@@ -165,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_cannot_move_another_region_or_continue_without_items() {
+    fn malformed_pages_are_rejected() {
         for body in [
             r#"{"items": [{}], "positions": [["0", "a~other~b"]]}"#,
             r#"{"items": [], "positions": [], "continue": "a"}"#,

@@ -1,4 +1,4 @@
-//! Adds up the counts and the summaries of regions.
+//! Adds up the counts and the summaries of several regions (Ampora clusters).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ const LISTED_MAX: usize = 50;
 /// The name under which the unlisted values are counted together.
 const OTHERS: &str = "others";
 
-type Numbers = BTreeMap<String, u64>;
+type Counts = BTreeMap<String, u64>;
 
-fn add_numbers(sum: &mut Numbers, numbers: impl IntoIterator<Item = (String, u64)>) {
+fn add_counts(sum: &mut Counts, numbers: impl IntoIterator<Item = (String, u64)>) {
     for (key, number) in numbers {
         let sum = sum.entry(key).or_default();
         *sum = sum.saturating_add(number);
@@ -24,7 +24,7 @@ fn add_numbers(sum: &mut Numbers, numbers: impl IntoIterator<Item = (String, u64
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CountTotals {
     total: u64,
-    by: BTreeMap<String, Numbers>,
+    by: BTreeMap<String, Counts>,
 }
 
 impl CountTotals {
@@ -34,7 +34,7 @@ impl CountTotals {
         for part in parts {
             sum.total = sum.total.saturating_add(part.total);
             for (key, numbers) in part.by {
-                add_numbers(sum.by.entry(key).or_default(), numbers);
+                add_counts(sum.by.entry(key).or_default(), numbers);
             }
         }
         for numbers in sum.by.values_mut() {
@@ -43,7 +43,7 @@ impl CountTotals {
             for (value, _) in ranked.iter_mut().skip(LISTED_MAX) {
                 OTHERS.clone_into(value);
             }
-            add_numbers(numbers, ranked);
+            add_counts(numbers, ranked);
         }
         sum
     }
@@ -52,9 +52,9 @@ impl CountTotals {
 /// The answer of `GET /summary`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SummaryTotals {
-    agents: Numbers,
-    config: Numbers,
-    rollouts: Numbers,
+    agents: Counts,
+    config: Counts,
+    rollouts: Counts,
     cluster: Map<String, Value>,
     attention: Vec<Map<String, Value>>,
     trend: Vec<Value>,
@@ -67,28 +67,29 @@ impl SummaryTotals {
     /// sample times differ.
     pub(crate) fn sum(parts: impl Iterator<Item = (impl AsRef<str>, Self)>) -> Self {
         let mut sum = Self::default();
-        for (at, (region, part)) in parts.enumerate() {
-            add_numbers(&mut sum.agents, part.agents);
-            add_numbers(&mut sum.config, part.config);
-            add_numbers(&mut sum.rollouts, part.rollouts);
-            for mut concern in part.attention.into_iter().take(LISTED_MAX) {
-                concern.insert("region".to_owned(), region.as_ref().into());
-                sum.attention.push(concern);
+        for (index, (region, part)) in parts.enumerate() {
+            add_counts(&mut sum.agents, part.agents);
+            add_counts(&mut sum.config, part.config);
+            add_counts(&mut sum.rollouts, part.rollouts);
+            for mut problem in part.attention.into_iter().take(LISTED_MAX) {
+                problem.insert("region".to_owned(), region.as_ref().into());
+                sum.attention.push(problem);
             }
-            if at == 0 {
+            if index == 0 {
                 (sum.cluster, sum.trend) = (part.cluster, part.trend);
             } else {
                 sum.trend.clear();
             }
         }
-        // Problems of a whole cluster have no agents, and come first.
-        sum.attention.sort_by_key(|concern| {
-            let agents = concern
+        // Errors come first. Within a severity, cluster-wide problems (without agents) precede those with the most
+        // agents.
+        sum.attention.sort_by_key(|problem| {
+            let agents = problem
                 .get("agents")
                 .and_then(Value::as_u64)
                 .filter(|agents| *agents > 0);
             (
-                concern
+                problem
                     .get("severity")
                     .is_none_or(|severity| severity != "error"),
                 agents.map(Reverse),
@@ -115,6 +116,8 @@ mod tests {
             }
         };
         let sum = CountTotals::sum([part(1..41), part(30..53)].into_iter());
+        // Value 30 is in both parts, so it counts 60. Of 52 values, the rarest two (1 and 2) are added to the 200
+        // others.
         let sites = &sum.by["site"];
         assert_eq!(
             (sum.total, sites.len(), sites["30"], sites[OTHERS]),

@@ -1,7 +1,8 @@
-//! The calls that exist only between regions.
+//! The paths, headers and messages that are used only between regions (Ampora clusters).
 //!
-//! Unknown fields are ignored, so that versions can differ. The exceptions are queries and the plans of rollouts, whose
-//! meaning would change: clients may send a new parameter by default only one minor version after it was added.
+//! Unknown fields are ignored, so that versions can differ. The exceptions are queries and the plans of rollouts,
+//! because ignoring a field would change their meaning. Therefore clients may send a new parameter by default only one
+//! minor version after it was added.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ pub(crate) struct Acceptance {
     pub(crate) roster: WireRoster,
 }
 
-/// The answer to an acceptance and to every contact.
+/// The response to an [`Acceptance`] and to the periodic call that exchanges rosters.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Contact {
     /// The name of the caller.
@@ -124,7 +125,8 @@ pub(crate) struct ExportedRollout<T> {
     pub(crate) rollout: T,
     /// The hash of the version.
     pub(crate) hash: String,
-    /// The canonical bytes of the version in base64. With them, the call stores the version and starts nothing.
+    /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start
+    /// the rollout.
     pub(crate) files: Option<String>,
 }
 

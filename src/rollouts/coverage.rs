@@ -1,4 +1,7 @@
-//! Divides the members of a group among the stages of a plan. Previews and rollouts use the same division.
+//! Divides the agents of a group among the stages of a rollout plan. Previews and rollouts use the same division.
+//!
+//! Each agent has a placement, a hash of its uid and the version. A percentage stage has a threshold, and covers the
+//! agents whose placement is below it.
 
 use ampora_raft::fleet::limits::{STAGE_NAMED_MAX, STAGES_MAX};
 use ampora_raft::fleet::placement;
@@ -15,10 +18,10 @@ pub(crate) struct UncoveredAgent {
     matches: [bool; STAGES_MAX],
 }
 
-/// The members of a group, as seen by the stages that have not opened.
+/// The number of group members that opened stages cover, and the members that remain for later stages.
 ///
 /// Percentages include disconnected members. A threshold taken from the few agents that are connected after an outage
-/// could cover any share of the others.
+/// could cover any share of the disconnected agents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Coverage {
     covered: usize,
@@ -72,8 +75,8 @@ impl Coverage {
         if percent >= 100 {
             return u64::MAX;
         }
-        let wanted = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
-        let Some(last) = wanted.checked_sub(self.covered + 1) else {
+        let target_count = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
+        let Some(last) = target_count.checked_sub(self.covered + 1) else {
             return 0;
         };
         let (_, last, _) = self
@@ -83,7 +86,8 @@ impl Coverage {
     }
 }
 
-/// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents above it.
+/// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents that it
+/// no longer covers, which the stage must list by uid.
 ///
 /// In a small group the placement of the last added agent can be anywhere, so a threshold there could cover any share
 /// of the agents that arrive later.
@@ -98,10 +102,10 @@ pub(crate) fn tighten(
         .get(STAGE_NAMED_MAX)
         .map_or(0, |agent| agent.placement.saturating_add(1));
     let threshold = threshold.min(share.max(needed));
-    let named = added
+    let listed_agents = added
         .iter()
         .take_while(|agent| agent.placement >= threshold);
-    (threshold, named.map(|agent| agent.uid).collect())
+    (threshold, listed_agents.map(|agent| agent.uid).collect())
 }
 
 #[cfg(test)]
@@ -118,10 +122,13 @@ mod tests {
                 placement: at * unit,
                 matches: [false; STAGES_MAX],
             });
-            let (threshold, named) = tighten(10, 89 * unit + 1, &mut agents.collect::<Vec<_>>());
-            (threshold / unit, named.len())
+            let (threshold, listed_agents) =
+                tighten(10, 89 * unit + 1, &mut agents.collect::<Vec<_>>());
+            (threshold / unit, listed_agents.len())
         };
+        // A single agent at 89 % is listed by uid, so the threshold drops to the requested 10 %.
         assert_eq!(tightened(89), (10, 1));
+        // Only `STAGE_NAMED_MAX` of 90 agents can be listed, so the threshold must still cover the others.
         assert_eq!(tightened(0), (73, STAGE_NAMED_MAX));
     }
 }

@@ -1,4 +1,4 @@
-//! Pure logic of rollouts that the REST API and the duty `rollout` share.
+//! Rollout logic without I/O, shared by the REST API and the background task that drives rollouts.
 
 pub(crate) mod coverage;
 pub(crate) mod phase;

@@ -1,4 +1,4 @@
-//! The state of a rollout as operators see it.
+//! Derives the state of a rollout that is displayed to operators.
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState, StageState};
@@ -36,13 +36,15 @@ fn running_state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
         (None, Some(_)) => "scheduled",
         (Some(StageState::Waiting), _) | (Some(_), Some(_)) => "waiting",
         (Some(StageState::Soaking { .. }), None) => "soaking",
-        _ if watched_until_ms(fleet, record).is_some() && has_answered(record.counts) => "soaking",
+        _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => {
+            "soaking"
+        }
         _ => "running",
     }
 }
 
 /// Returns whether every agent has a result and at least one has confirmed.
-fn has_answered(counts: RolloutCounts) -> bool {
+fn have_all_answered(counts: RolloutCounts) -> bool {
     let answered = [
         counts.confirmed,
         counts.failed,
@@ -53,7 +55,7 @@ fn has_answered(counts: RolloutCounts) -> bool {
     counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
 }
 
-/// Returns the fleet time until which failures of a settled version still count.
+/// Returns the fleet time until which failures still count against a version that is fully rolled out (settled).
 pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<u64> {
     let candidate = fleet.rollout(&record.group)?.candidate.as_ref()?;
     let settled_ms = candidate
@@ -66,7 +68,7 @@ pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<
 /// applied the version.
 pub(crate) const PAUSE_MS: u64 = 2_000;
 
-/// Returns the fleet time until which the current stage soaks.
+/// Returns the fleet time at which the soak time (observation period) of the current stage ends.
 pub(crate) fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
     let (opened, stage) = record
         .stages

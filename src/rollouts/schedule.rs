@@ -1,6 +1,7 @@
-//! Evaluates the start time and the change window of a plan.
+//! Evaluates the start time of a rollout plan and its change window, the weekly hours in which it may offer
+//! configurations.
 //!
-//! The time zone database is part of the program, so the result does not depend on the host.
+//! The time zone database is compiled into the binary, so the result does not depend on the host.
 
 use ampora_raft::records::{ChangeWindow, StagedPlan};
 use jiff::civil::Date;
@@ -67,7 +68,8 @@ fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
     let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
     let yesterday = zone.to_datetime(now).date().yesterday().ok()?;
-    // A local time that is skipped moves forward with the clocks. A repeated time means its first occurrence.
+    // A local time that daylight saving time skips is shifted forward. For a time that occurs twice, the first
+    // occurrence is used.
     let instant = |day: Date, minute: u16| {
         let local = day
             .at(0, 0, 0, 0)
@@ -98,11 +100,12 @@ mod tests {
     use super::*;
     use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
-    fn ms(time: &str) -> u64 {
+    fn parse_ms(time: &str) -> u64 {
         parse_rfc3339(&format!("2027-{time}:00Z")).expect(time)
     }
 
-    fn berlin(days: &[usize], from_hour: u16, to_hour: u16) -> StagedPlan {
+    /// Returns a plan with a change window in Berlin time. Day 0 is Monday.
+    fn berlin_plan(days: &[usize], from_hour: u16, to_hour: u16) -> StagedPlan {
         StagedPlan {
             window: Some(ChangeWindow {
                 days: std::array::from_fn(|day| days.contains(&day)),
@@ -115,12 +118,12 @@ mod tests {
     }
 
     /// Returns the times, in UTC, at which a schedule opens and closes. It must be closed at `from`.
-    fn changes<const N: usize>(plan: &StagedPlan, from: &str) -> [String; N] {
-        let mut now_ms = ms(from);
+    fn transitions<const N: usize>(plan: &StagedPlan, from: &str) -> [String; N] {
+        let mut now_ms = parse_ms(from);
         std::array::from_fn(|index| {
             let schedule = Schedule::of(plan, now_ms);
             assert_eq!(schedule.held_until_ms().is_some(), index % 2 == 0);
-            now_ms = schedule.changes_ms().expect("a change");
+            now_ms = schedule.changes_ms().expect("the schedule should change");
             assert_eq!(Schedule::of(plan, now_ms - 1), schedule);
             rfc3339(now_ms)[5..16].to_owned()
         })
@@ -128,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_window_follows_local_time_through_the_weeks_in_which_the_clocks_change() {
-        let monday_and_saturday = berlin(&[0, 5], 22, 4);
+        let monday_and_saturday = berlin_plan(&[0, 5], 22, 4);
         let spring = [
             "03-22T21:00",
             "03-23T03:00",
@@ -137,7 +140,10 @@ mod tests {
             "03-29T20:00",
             "03-30T02:00",
         ];
-        assert_eq!(changes::<6>(&monday_and_saturday, "03-22T00:00"), spring);
+        assert_eq!(
+            transitions::<6>(&monday_and_saturday, "03-22T00:00"),
+            spring
+        );
         let autumn = [
             "10-25T20:00",
             "10-26T02:00",
@@ -146,39 +152,45 @@ mod tests {
             "11-01T21:00",
             "11-02T03:00",
         ];
-        assert_eq!(changes::<6>(&monday_and_saturday, "10-25T00:00"), autumn);
+        assert_eq!(
+            transitions::<6>(&monday_and_saturday, "10-25T00:00"),
+            autumn
+        );
     }
 
     #[test]
     fn a_window_in_the_skipped_hour_opens_a_week_later() {
         assert_eq!(
-            changes::<2>(&berlin(&[6], 2, 3), "03-21T02:00"),
+            transitions::<2>(&berlin_plan(&[6], 2, 3), "03-21T02:00"),
             ["04-04T00:00", "04-04T01:00"]
         );
     }
 
     #[test]
     fn a_rollout_starts_in_the_first_window_after_its_start_time() {
-        let mut plan = berlin(&[0], 0, 24);
-        plan.start_ms = Some(ms("01-11T12:00"));
+        let mut plan = berlin_plan(&[0], 0, 24);
+        plan.start_ms = Some(parse_ms("01-11T12:00"));
         assert_eq!(
-            changes::<3>(&plan, "01-04T12:00"),
+            transitions::<3>(&plan, "01-04T12:00"),
             ["01-11T12:00", "01-11T23:00", "01-17T23:00"]
         );
         plan.window = None;
-        assert_eq!(changes::<1>(&plan, "01-04T12:00"), ["01-11T12:00"]);
+        assert_eq!(transitions::<1>(&plan, "01-04T12:00"), ["01-11T12:00"]);
         assert_eq!(
-            Schedule::of(&plan, ms("01-11T12:00")),
+            Schedule::of(&plan, parse_ms("01-11T12:00")),
             Schedule::Open { until_ms: None }
         );
     }
 
     #[test]
     fn a_window_in_an_unknown_time_zone_stays_closed() {
-        let mut plan = berlin(&[0], 0, 24);
-        plan.window.as_mut().expect("a window").time_zone = "Mars/Olympus".into();
+        let mut plan = berlin_plan(&[0], 0, 24);
+        plan.window
+            .as_mut()
+            .expect("the plan should have a window")
+            .time_zone = "Mars/Olympus".into();
         assert_eq!(
-            Schedule::of(&plan, ms("01-04T12:00")).held_until_ms(),
+            Schedule::of(&plan, parse_ms("01-04T12:00")).held_until_ms(),
             Some(u64::MAX)
         );
     }

@@ -20,7 +20,7 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
     | bits::REPORTS_HEARTBEAT;
 
 /// The header byte of a WebSocket message.
-const HEADER: u8 = 0;
+const HEADER_BYTE: u8 = 0;
 
 /// The agent's reaction to a message from the server.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -48,8 +48,8 @@ pub(super) struct SimulatedAgent {
     number: usize,
     sequence: u64,
     capabilities: u64,
-    effective: Bytes,
-    applied: Bytes,
+    effective_body: Bytes,
+    config_hash: Bytes,
     failed: bool,
     healthy: bool,
     round: u64,
@@ -59,15 +59,15 @@ pub(super) struct SimulatedAgent {
 impl SimulatedAgent {
     /// Creates agent `number`. Its uid is derived from the plan's seed.
     pub(super) fn new(plan: &SimulationPlan, number: usize, wall_ms: u64) -> Self {
-        let mut effective = format!("# agent {number}\n").into_bytes();
-        effective.resize(plan.effective_bytes.max(effective.len()), b'#');
+        let mut effective_body = format!("# agent {number}\n").into_bytes();
+        effective_body.resize(plan.effective_bytes.max(effective_body.len()), b'#');
         Self {
             uid: uid(plan.seed, number),
             number,
             sequence: 0,
             capabilities: CAPABILITIES,
-            effective: Bytes::from(effective),
-            applied: Bytes::new(),
+            effective_body: Bytes::from(effective_body),
+            config_hash: Bytes::new(),
             failed: false,
             healthy: true,
             round: 0,
@@ -116,25 +116,25 @@ impl SimulatedAgent {
             agent_description: Some(description),
             health: Some(self.health(self.healthy, "StatusOK", "")),
             effective_config: Some(self.effective_config()),
-            remote_config_status: Some(self.status(match (&*self.applied, self.failed) {
+            remote_config_status: Some(self.status(match (&*self.config_hash, self.failed) {
                 ([], _) => wire::RemoteConfigStatuses::Unset,
                 (_, true) => wire::RemoteConfigStatuses::Failed,
                 (_, false) => wire::RemoteConfigStatuses::Applied,
             })),
-            ..self.message()
+            ..self.next_message()
         };
-        framed(&message)
+        encode_frame(&message)
     }
 
     /// Builds a heartbeat.
     pub(super) fn heartbeat(&mut self) -> Vec<u8> {
-        framed(&self.message())
+        encode_frame(&self.next_message())
     }
 
     /// Builds the next periodic message of the profile.
     pub(super) fn step(&mut self, profile: Profile) -> Vec<u8> {
         self.round += 1;
-        let mut message = self.message();
+        let mut message = self.next_message();
         match profile {
             Profile::Idle
             | Profile::FlatOut
@@ -146,7 +146,7 @@ impl SimulatedAgent {
                 message.health = Some(self.health(true, &text, ""));
                 if self.round.is_multiple_of(10) {
                     let body = format!("# agent {} round {}\n", self.number, self.round);
-                    self.effective = Bytes::from(body);
+                    self.effective_body = Bytes::from(body);
                     message.effective_config = Some(self.effective_config());
                 }
             }
@@ -155,7 +155,7 @@ impl SimulatedAgent {
                 message.health = Some(self.health(false, "", &error));
             }
         }
-        framed(&message)
+        encode_frame(&message)
     }
 
     /// Handles a message from the server.
@@ -182,9 +182,9 @@ impl SimulatedAgent {
         if message.command.is_some() {
             reaction.restarted = true;
             for healthy in [false, true] {
-                let mut report = self.message();
+                let mut report = self.next_message();
                 report.health = Some(self.health(healthy, "", ""));
-                reaction.responses.push(framed(&report));
+                reaction.responses.push(encode_frame(&report));
             }
         }
         if message.flags & REPORT_FULL_STATE != 0 {
@@ -209,33 +209,33 @@ impl SimulatedAgent {
         if bad && profile == Profile::Silent {
             return (bad, Vec::new());
         }
-        self.applied = offer.config_hash;
+        self.config_hash = offer.config_hash;
         self.failed = bad && profile == Profile::Refusing;
-        let mut applying = self.message();
+        let mut applying = self.next_message();
         applying.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Applying));
         if self.failed {
-            let mut failed = self.message();
+            let mut failed = self.next_message();
             failed.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Failed));
-            return (bad, vec![framed(&applying), framed(&failed)]);
+            return (bad, vec![encode_frame(&applying), encode_frame(&failed)]);
         }
-        self.effective = body;
-        let mut applied = self.message();
+        self.effective_body = body;
+        let mut applied = self.next_message();
         applied.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Applied));
         applied.effective_config = Some(self.effective_config());
-        let mut responses = vec![framed(&applying), framed(&applied)];
+        let mut responses = vec![encode_frame(&applying), encode_frame(&applied)];
         let breaks = bad && profile == Profile::Breaking;
         if self.healthy == breaks {
             self.healthy = !breaks;
-            let mut report = self.message();
+            let mut report = self.next_message();
             let error = if breaks { "exited unexpectedly" } else { "" };
             report.health = Some(self.health(self.healthy, "", error));
-            responses.push(framed(&report));
+            responses.push(encode_frame(&report));
         }
         (bad, responses)
     }
 
     /// Returns an empty message with the next sequence number.
-    fn message(&mut self) -> wire::AgentToServer {
+    fn next_message(&mut self) -> wire::AgentToServer {
         let sequence_num = self.sequence;
         self.sequence += 1;
         wire::AgentToServer {
@@ -259,7 +259,7 @@ impl SimulatedAgent {
 
     fn effective_config(&self) -> wire::EffectiveConfig {
         let file = wire::AgentConfigFile {
-            body: self.effective.clone(),
+            body: self.effective_body.clone(),
             content_type: "text/yaml".to_owned(),
             ..wire::AgentConfigFile::default()
         };
@@ -272,7 +272,7 @@ impl SimulatedAgent {
 
     fn status(&self, status: wire::RemoteConfigStatuses) -> wire::RemoteConfigStatus {
         wire::RemoteConfigStatus {
-            last_remote_config_hash: self.applied.clone(),
+            last_remote_config_hash: self.config_hash.clone(),
             status: status.into(),
             error_message: if self.failed {
                 format!("the configuration contains {BAD_MARKER}")
@@ -283,9 +283,9 @@ impl SimulatedAgent {
     }
 }
 
-fn framed(message: &wire::AgentToServer) -> Vec<u8> {
+fn encode_frame(message: &wire::AgentToServer) -> Vec<u8> {
     let mut out = Vec::with_capacity(1 + message.encoded_len());
-    out.push(HEADER);
+    out.push(HEADER_BYTE);
     message.encode_raw(&mut out);
     out
 }
@@ -310,7 +310,11 @@ mod tests {
 
     fn plan() -> SimulationPlan {
         SimulationPlan {
-            urls: vec!["ws://127.0.0.1:4320/v1/opamp".parse().expect("a URL")],
+            urls: vec![
+                "ws://127.0.0.1:4320/v1/opamp"
+                    .parse()
+                    .expect("the URL should parse"),
+            ],
             agents: 1,
             per_socket: 1,
             profile: Profile::Idle,
@@ -325,8 +329,8 @@ mod tests {
     }
 
     fn decode(frame: &[u8]) -> wire::AgentToServer {
-        assert_eq!(frame[0], HEADER);
-        wire::AgentToServer::decode(&frame[1..]).expect("a message")
+        assert_eq!(frame[0], HEADER_BYTE);
+        wire::AgentToServer::decode(&frame[1..]).expect("the frame should decode")
     }
 
     #[test]
@@ -345,9 +349,9 @@ mod tests {
         assert_eq!(first_report.sequence_num, 0);
         let config = first_report
             .effective_config
-            .expect("an effective configuration")
+            .expect("the effective configuration should be set")
             .config_map
-            .expect("a map");
+            .expect("the file map should be set");
         assert_eq!(config.config_map[""].body.len(), 300);
         let file = wire::AgentConfigFile {
             body: Bytes::from_static(b"a: 1\n"),
@@ -369,7 +373,7 @@ mod tests {
         assert!(reaction.offered && reaction.responses.len() == 2);
         let last = decode(&reaction.responses[1]);
         assert_eq!(last.sequence_num, 2);
-        let status = last.remote_config_status.expect("a status");
+        let status = last.remote_config_status.expect("the status should be set");
         assert_eq!(status.status(), wire::RemoteConfigStatuses::Applied);
         assert_eq!(status.last_remote_config_hash, vec![9; 32]);
     }
@@ -441,7 +445,7 @@ mod tests {
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
             let good = agent.receive(&plan, offer(b"a: 1"));
             assert!(!good.bad);
-            let last_report = decode(good.responses.last().expect("an answer"));
+            let last_report = decode(good.responses.last().expect("the agent should answer"));
             assert_eq!(
                 last_report.health.map(|health| health.healthy),
                 healthy.map(|_| true)
@@ -463,7 +467,7 @@ mod tests {
         let healthy: Vec<_> = reaction
             .responses
             .iter()
-            .map(|frame| decode(frame).health.expect("health").healthy)
+            .map(|frame| decode(frame).health.expect("health should be set").healthy)
             .collect();
         assert_eq!(healthy, [false, true]);
     }

@@ -114,8 +114,8 @@ impl SimulatedFleet {
 async fn resolve_address(url: &Url) -> io::Result<SocketAddr> {
     let host = url.host_str().unwrap_or_default().to_owned();
     let port = url.port_or_known_default().unwrap_or_default();
-    let mut found = tokio::net::lookup_host((host.as_str(), port)).await?;
-    found
+    let mut addresses = tokio::net::lookup_host((host.as_str(), port)).await?;
+    addresses
         .next()
         .ok_or_else(|| io::Error::other(format!("{host} has no address")))
 }
@@ -129,16 +129,16 @@ async fn open_sockets(
     let stopping = tasks.stopping();
     let mut tick = tokio::time::interval(OPENING_PERIOD);
     let per_second = u64::from(plan.connects_per_second);
-    let per_tick = u64::try_from(OPENING_PERIOD.as_millis()).unwrap_or(1);
-    let mut credit_ms = 0;
+    let tick_ms = u64::try_from(OPENING_PERIOD.as_millis()).unwrap_or(1);
+    let mut credit_thousandths = 0;
     for number in 0..plan.sockets() {
-        while credit_ms < 1000 {
+        while credit_thousandths < 1000 {
             tokio::select! {
-                _ = tick.tick() => credit_ms += per_tick * per_second,
+                _ = tick.tick() => credit_thousandths += tick_ms * per_second,
                 () = stopping.cancelled() => return,
             }
         }
-        credit_ms -= 1000;
+        credit_thousandths -= 1000;
         tasks.spawn(socket::keep_connected(
             plan.clone(),
             stats.clone(),

@@ -66,10 +66,10 @@ pub enum PlanError {
     /// The URL scheme is unsupported.
     #[error("`{0}` is not simulated: use ws:// or wss://")]
     Scheme(String),
-    /// No host or port.
+    /// A URL lacks a host or port.
     #[error("the address of the server has no host or port")]
     Address,
-    /// A number that has to be at least one.
+    /// The named parameter is 0, but must be at least 1.
     #[error("{0} has to be at least 1")]
     Zero(&'static str),
 }
@@ -130,7 +130,7 @@ mod tests {
 
     fn plan() -> SimulationPlan {
         SimulationPlan {
-            urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").expect("a URL")],
+            urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").expect("the URL should parse")],
             agents: 250,
             per_socket: 100,
             profile: Profile::Idle,
@@ -148,17 +148,17 @@ mod tests {
     fn agents_are_spread_over_sockets_without_a_gap() {
         let plan = plan();
         assert_eq!(plan.sockets(), 3);
-        let all: Vec<_> = (0..3).flat_map(|socket| plan.agents_of(socket)).collect();
-        assert_eq!(all, (0..250).collect::<Vec<_>>());
+        let agent_numbers: Vec<_> = (0..3).flat_map(|socket| plan.agents_of(socket)).collect();
+        assert_eq!(agent_numbers, (0..250).collect::<Vec<_>>());
     }
 
     #[test]
-    fn sources_change_before_their_ports_run_out() {
+    fn source_address_changes_before_its_ports_run_out() {
         let plan = plan();
         assert_eq!(plan.source(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
         assert_eq!(plan.source(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
         let remote = SimulationPlan {
-            urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("a URL")],
+            urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("the URL should parse")],
             ..plan
         };
         assert_eq!(remote.source(0), None);
@@ -167,16 +167,22 @@ mod tests {
     #[test]
     fn invalid_parameters_are_reported() {
         assert_eq!(plan().check(), Ok(()));
-        let https = Url::parse("https://127.0.0.1/").expect("a URL");
-        let other = SimulationPlan {
+        let https = Url::parse("https://127.0.0.1/").expect("the URL should parse");
+        let https_plan = SimulationPlan {
             urls: vec![https],
             ..plan()
         };
-        assert_eq!(other.check(), Err(PlanError::Scheme("https".to_owned())));
-        let none = SimulationPlan {
+        assert_eq!(
+            https_plan.check(),
+            Err(PlanError::Scheme("https".to_owned()))
+        );
+        let without_agents = SimulationPlan {
             agents: 0,
             ..plan()
         };
-        assert_eq!(none.check(), Err(PlanError::Zero("the number of agents")));
+        assert_eq!(
+            without_agents.check(),
+            Err(PlanError::Zero("the number of agents"))
+        );
     }
 }

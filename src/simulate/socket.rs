@@ -41,7 +41,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum number of unanswered messages whose send time is kept. This bounds memory if the server is silent.
-const WAITING_MAX: usize = 1024;
+const SEND_TIMES_MAX: usize = 1024;
 
 /// The maximum number of messages read before their responses are sent.
 const READ_BATCH_MAX: usize = 64;
@@ -58,7 +58,7 @@ pub(super) struct ServerEndpoint {
 impl ServerEndpoint {
     /// Creates the endpoint for a URL and its resolved address.
     pub(super) fn of(url: &Url, address: SocketAddr, trust: &ServerTrust) -> io::Result<Self> {
-        let secure = || -> io::Result<_> {
+        let tls_settings = || -> io::Result<_> {
             let mut settings = trust::client_settings(trust, None).map_err(io::Error::other)?;
             settings.alpn_protocols.clear();
             let host = url.host_str().unwrap_or_default().to_owned();
@@ -68,7 +68,7 @@ impl ServerEndpoint {
         Ok(Self {
             url: url.clone(),
             address,
-            tls: (url.scheme() == "wss").then(secure).transpose()?,
+            tls: (url.scheme() == "wss").then(tls_settings).transpose()?,
         })
     }
 }
@@ -81,7 +81,7 @@ enum ConnectFailure {
     Failed,
 }
 
-/// Keeps one socket connected until `stop`.
+/// Keeps one socket connected until `stop` is cancelled.
 pub(super) async fn keep_connected(
     plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
@@ -184,14 +184,14 @@ async fn connect(
 struct SocketAgents {
     agents: BTreeMap<Uuid, SimulatedAgent>,
     /// The send times of unanswered messages. Replies arrive in the same order.
-    waiting: VecDeque<u64>,
+    send_times_us: VecDeque<u64>,
 }
 
 impl SocketAgents {
     fn new(agents: impl Iterator<Item = SimulatedAgent>) -> Self {
         Self {
             agents: agents.map(|agent| (agent.uid(), agent)).collect(),
-            waiting: VecDeque::new(),
+            send_times_us: VecDeque::new(),
         }
     }
 
@@ -203,7 +203,7 @@ impl SocketAgents {
         stats: &RunStats,
         stop: &CancellationToken,
     ) -> bool {
-        self.waiting.clear();
+        self.send_times_us.clear();
         let hello: Vec<_> = self
             .agents
             .values_mut()
@@ -222,9 +222,9 @@ impl SocketAgents {
         step.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         step.reset_after(jittered(period(plan)).min(period(plan)));
         loop {
-            let out = tokio::select! {
+            let outgoing = tokio::select! {
                 incoming = stream.next() => match self.receive_all(&mut stream, incoming, plan, stats) {
-                    Some(out) => out,
+                    Some(outgoing) => outgoing,
                     None => return false,
                 },
                 _ = step.tick(), if plan.profile != Profile::FlatOut => {
@@ -236,7 +236,7 @@ impl SocketAgents {
                     return true;
                 }
             };
-            if self.send(&mut stream, out, stats).await.is_err() {
+            if self.send(&mut stream, outgoing, stats).await.is_err() {
                 return false;
             }
         }
@@ -251,11 +251,13 @@ impl SocketAgents {
         plan: &SimulationPlan,
         stats: &RunStats,
     ) -> Option<Vec<Vec<u8>>> {
-        let mut out = Vec::new();
+        let mut outgoing = Vec::new();
         let mut incoming = first;
         for count in 1..=READ_BATCH_MAX {
             match incoming? {
-                Ok(Message::Binary(payload)) => out.extend(self.receive(plan, stats, &payload)),
+                Ok(Message::Binary(payload)) => {
+                    outgoing.extend(self.receive(plan, stats, &payload))
+                }
                 Ok(_) => {}
                 Err(_) => return None,
             }
@@ -267,7 +269,7 @@ impl SocketAgents {
                 None => break,
             }
         }
-        Some(out)
+        Some(outgoing)
     }
 
     fn heartbeats(&mut self, count: usize) -> Vec<Vec<u8>> {
@@ -288,8 +290,8 @@ impl SocketAgents {
         }
         for frame in frames {
             count(&stats.sent);
-            if self.waiting.len() < WAITING_MAX {
-                self.waiting.push_back(SystemClock.micros());
+            if self.send_times_us.len() < SEND_TIMES_MAX {
+                self.send_times_us.push_back(SystemClock.micros());
             }
             stream.feed(Message::Binary(Bytes::from(frame))).await?;
         }
@@ -303,8 +305,8 @@ impl SocketAgents {
             count(&stats.failed_connects);
             return Vec::new();
         };
-        let pushed = message.remote_config.is_some() && self.waiting.is_empty();
-        if !pushed && let Some(sent_us) = self.waiting.pop_front() {
+        let is_unsolicited = message.remote_config.is_some() && self.send_times_us.is_empty();
+        if !is_unsolicited && let Some(sent_us) = self.send_times_us.pop_front() {
             stats.replied(SystemClock.micros().saturating_sub(sent_us));
         }
         let Ok(uid) = Uuid::from_slice(&message.instance_uid) else {
@@ -331,12 +333,12 @@ impl SocketAgents {
                 count(counter);
             }
         }
-        let mut out = reaction.responses;
-        if plan.profile == Profile::FlatOut && out.is_empty() {
-            out.push(agent.heartbeat());
+        let mut outgoing = reaction.responses;
+        if plan.profile == Profile::FlatOut && outgoing.is_empty() {
+            outgoing.push(agent.heartbeat());
         }
         self.agents.insert(agent.uid(), agent);
-        out
+        outgoing
     }
 }
 

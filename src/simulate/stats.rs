@@ -7,13 +7,14 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 /// Latencies are kept from a microsecond to a minute, with three significant digits.
-const LONGEST_US: u64 = 60_000_000;
+const LATENCY_MAX_US: u64 = 60_000_000;
 
 /// Counters of a run.
 #[derive(Debug)]
 pub(super) struct RunStats {
     pub(super) connected: AtomicU64,
     pub(super) connects: AtomicU64,
+    /// Connection attempts that the server refused.
     pub(super) refused: AtomicU64,
     pub(super) failed_connects: AtomicU64,
     pub(super) lost: AtomicU64,
@@ -23,6 +24,7 @@ pub(super) struct RunStats {
     pub(super) bad_offers: AtomicU64,
     pub(super) restarts: AtomicU64,
     pub(super) full_state_requested: AtomicU64,
+    /// Replies that contained an error.
     pub(super) refusals: AtomicU64,
     pub(super) renamed: AtomicU64,
     /// Boot time of the last offer, in microseconds.
@@ -30,7 +32,7 @@ pub(super) struct RunStats {
     latency: Mutex<Option<Histogram<u64>>>,
 }
 
-/// Adds one.
+/// Increments a counter.
 pub(super) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
@@ -53,7 +55,7 @@ impl RunStats {
             refusals: zero(),
             renamed: zero(),
             last_offer_us: zero(),
-            latency: Mutex::new(Histogram::new_with_max(LONGEST_US, 3).ok()),
+            latency: Mutex::new(Histogram::new_with_max(LATENCY_MAX_US, 3).ok()),
         }
     }
 
@@ -108,7 +110,7 @@ pub struct SimulationSummary {
     pub agents: usize,
     /// Sockets that are open at this moment.
     pub sockets_connected: u64,
-    /// When all sockets were open for the first time, from the start of the run.
+    /// The time from the start of the run until all sockets were first open.
     pub connected_after_ms: Option<u64>,
     /// Successful connections, including reconnects.
     pub connects: u64,

@@ -1,5 +1,5 @@
-//! Counts accepted deliveries by the location of the agent's session, which reveals faulty load
-//! balancing.
+//! Counts deliveries (instructions for one agent) by whether the agent is connected to this node, to another node, or
+//! not at all. The counts reveal faulty load balancing.
 
 use ampora_raft::ids::NodeId;
 use metrics::counter;
@@ -16,7 +16,7 @@ pub fn accepted(owner: Option<NodeId>, this_node: NodeId) {
     counter!(name).increment(1);
 }
 
-/// Makes all counters visible at 0.
+/// Initializes all counters to 0, so that they are exported before their first increment.
 pub(super) fn register() {
     for name in [
         names::DISPATCH_LOCAL,

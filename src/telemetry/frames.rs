@@ -113,7 +113,8 @@ static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
 
-/// Makes all counters visible at 0. The recorder must be installed first.
+/// Initializes all counters to 0, so that they are exported before their first increment. The recorder must be
+/// installed first.
 pub(super) fn register() {
     LazyLock::force(&HANDLES);
 }

@@ -1,4 +1,5 @@
-//! Metrics of history: events written, and events dropped by reason.
+//! Metrics of the agent event history: events written, and events dropped by reason. The spool is the on-disk store for
+//! these events.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram};
 
@@ -9,7 +10,7 @@ use super::names;
 pub enum DropReason {
     /// The queue in memory was full.
     QueueFull,
-    /// A later report replaced the event while the session's claim was pending.
+    /// A later report replaced the event while the node was still claiming ownership of the agent.
     Superseded,
     /// The spool was full, and a later event of the same agent and kind replaced it.
     Collapsed,
@@ -60,12 +61,12 @@ impl DropReason {
     }
 }
 
-/// Counts events that have reached history.
+/// Counts events that were written to the history.
 pub fn written(events: u64) {
     counter!(names::HISTORY_WRITTEN).increment(events);
 }
 
-/// Describes the metrics and makes all counters visible at 0.
+/// Describes the metrics and initializes all counters to 0.
 pub(super) fn register() {
     describe_gauge!(
         names::HISTORY_SPOOL_BYTES,

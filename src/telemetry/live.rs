@@ -53,7 +53,7 @@ pub fn subscribers() -> Gauge {
     gauge!(names::LIVE_SUBSCRIBERS)
 }
 
-/// Describes the metrics and makes them visible at 0.
+/// Describes the metrics and initializes them to 0.
 pub(super) fn register() {
     describe_counter!(
         names::LIVE_EVENTS,

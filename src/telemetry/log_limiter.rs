@@ -25,8 +25,7 @@ struct Period {
 }
 
 impl LogLimiter {
-    /// Returns the number of refusals suppressed before this one, or `None` if it must not be
-    /// logged.
+    /// Returns the number of refusals suppressed before this one, or `None` if this one is suppressed too.
     pub(crate) fn next(&self, now_ms: u64) -> Option<u64> {
         let mut period = self.period.lock();
         if now_ms >= period.ends_ms {

@@ -22,7 +22,7 @@ use tracing_subscriber::{
 
 use crate::config::{LogFormat, LogSection};
 
-/// The queue capacity: two seconds of logging 2 000 new connections per second.
+/// The queue capacity: enough for two seconds when 2 000 new connections are logged per second.
 const LINES_QUEUED_MAX: usize = 4096;
 
 /// Longer lines are truncated, which limits the queue to 32 MiB.
@@ -108,7 +108,8 @@ impl Logs {
 
 /// The default directives. Libraries log every step at `info`, and openraft logs every lost
 /// heartbeat at `warn`, although Ampora already logs each outage once.
-const DEFAULTS: &str = "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
+const DEFAULT_DIRECTIVES: &str =
+    "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
 
 /// Restricts a bare `debug` or `trace` to Ampora's crates, because libraries log payloads at those
 /// levels, including secrets. A directive that names a library still applies.
@@ -122,7 +123,7 @@ fn restrict_to_ampora(directive: &str) -> String {
 fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
     let restricted: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
     EnvFilter::builder()
-        .parse(format!("{DEFAULTS},{}", restricted.join(",")))
+        .parse(format!("{DEFAULT_DIRECTIVES},{}", restricted.join(",")))
         .map_err(|source| LogsError::Level {
             directives: directives.to_owned(),
             source,
@@ -198,7 +199,7 @@ impl LogQueue {
             lines,
             counts: Arc::clone(&counts),
         };
-        let writing = move || write_all(out, &queued, &counts, format);
+        let writing = move || write_lines(out, &queued, &counts, format);
         std::thread::Builder::new()
             .name("logs".to_owned())
             .spawn(writing)?;
@@ -216,7 +217,7 @@ impl LogQueue {
 
 /// Writes queued lines and reports dropped ones. Write errors are ignored, since they cannot be
 /// logged.
-fn write_all(
+fn write_lines(
     mut out: impl Write,
     queued: &Receiver<Vec<u8>>,
     counts: &LogCounters,
@@ -227,7 +228,7 @@ fn write_all(
         let _ = out.write_all(&line);
         let lost = counts.lost.load(Ordering::Acquire);
         if lost > reported {
-            let _ = out.write_all(lost_notice(lost - reported, format).as_bytes());
+            let _ = out.write_all(format_loss_notice(lost - reported, format).as_bytes());
             reported = lost;
         }
         *counts.written.lock() += 1;
@@ -235,7 +236,7 @@ fn write_all(
     }
 }
 
-fn lost_notice(lines: u64, format: LogFormat) -> String {
+fn format_loss_notice(lines: u64, format: LogFormat) -> String {
     let message = "log lines were lost because standard error was stuck";
     match format {
         LogFormat::Text => format!("WARN {lines} {message}\n"),
@@ -256,7 +257,7 @@ impl<'a> MakeWriter<'a> for LogQueue {
     }
 }
 
-/// One line under construction; it goes to the queue when it is dropped.
+/// A writer that collects one log line and queues it on drop.
 #[derive(Debug)]
 struct LineWriter<'a> {
     queue: &'a LogQueue,
@@ -297,7 +298,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// A writer that blocks until it is opened.
+    /// A writer that blocks until it receives a message on `open`.
     struct GatedWriter {
         open: Receiver<()>,
         is_open: bool,
@@ -319,7 +320,7 @@ mod tests {
     }
 
     fn capture_logs(format: LogFormat, scenario: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
-        let (opener, open) = sync_channel(1);
+        let (unblock, open) = sync_channel(1);
         let written = Arc::new(Mutex::new(Vec::new()));
         let out = GatedWriter {
             open,
@@ -335,21 +336,22 @@ mod tests {
             allows_color: false,
         };
         let (subscriber, logs) = build(&log, stderr, out).unwrap();
-        tracing::subscriber::with_default(subscriber, || scenario(&logs, &opener));
+        tracing::subscriber::with_default(subscriber, || scenario(&logs, &unblock));
         assert!(logs.flush(TIMEOUT));
         String::from_utf8(written.lock().clone()).unwrap()
     }
 
     #[test]
     fn blocked_standard_error_does_not_stall_and_losses_are_reported() {
-        let text = capture_logs(LogFormat::Json, |logs, opener| {
+        let text = capture_logs(LogFormat::Json, |logs, unblock| {
             for _ in 0..LINES_QUEUED_MAX + 100 {
                 tracing::info!("line");
             }
             assert!(!logs.flush(Duration::ZERO));
             let lost = logs.lines_lost();
+            // The blocked writer thread may already have taken one line from the queue.
             assert!((99..=100).contains(&lost), "{lost}");
-            opener.send(()).unwrap();
+            unblock.send(()).unwrap();
         });
         let notices = text
             .lines()
@@ -364,35 +366,35 @@ mod tests {
 
     #[test]
     fn level_changes_while_running_and_a_bad_one_changes_nothing() {
-        let text = capture_logs(LogFormat::Text, |logs, opener| {
-            opener.send(()).unwrap();
-            tracing::debug!("unheard");
+        let text = capture_logs(LogFormat::Text, |logs, unblock| {
+            unblock.send(()).unwrap();
+            tracing::debug!("before the change");
             logs.set_level("debug").unwrap();
-            tracing::debug!("heard");
+            tracing::debug!("after the change");
             assert!(logs.set_level("info,=,").is_err());
-            tracing::debug!("still heard");
+            tracing::debug!("after the error");
         });
-        assert!(!text.contains("unheard"), "{text}");
+        assert!(!text.contains("before the change"), "{text}");
         assert!(
-            text.contains("heard") && text.contains("still heard"),
+            text.contains("after the change") && text.contains("after the error"),
             "{text}"
         );
     }
 
     #[test]
     fn a_directive_for_one_module_leaves_the_others_at_info() {
-        let text = capture_logs(LogFormat::Text, |logs, opener| {
-            opener.send(()).unwrap();
+        let text = capture_logs(LogFormat::Text, |logs, unblock| {
+            unblock.send(()).unwrap();
             logs.set_level("hyper=debug").unwrap();
             tracing::info!("still here");
             tracing::warn!(target: "openraft::core", "a heartbeat was lost");
             logs.set_level("error").unwrap();
             tracing::info!("gone");
             logs.set_level("openraft=warn").unwrap();
-            tracing::warn!(target: "openraft::core", "asked for");
+            tracing::warn!(target: "openraft::core", "requested");
         });
         assert!(
-            text.contains("still here") && text.contains("asked for"),
+            text.contains("still here") && text.contains("requested"),
             "{text}"
         );
         assert!(!text.contains("gone") && !text.contains("lost"), "{text}");
@@ -400,8 +402,8 @@ mod tests {
 
     #[test]
     fn libraries_log_nothing_below_info_unless_they_are_named() {
-        let text = capture_logs(LogFormat::Text, |logs, opener| {
-            opener.send(()).unwrap();
+        let text = capture_logs(LogFormat::Text, |logs, unblock| {
+            unblock.send(()).unwrap();
             for level in ["trace", "DEBUG", "5", "warn,trace"] {
                 logs.set_level(level).unwrap();
                 tracing::debug!(target: "tokio_postgres", "a secret");
@@ -409,17 +411,17 @@ mod tests {
                 tracing::debug!(target: "ampora_storage::log", "own line");
             }
             logs.set_level("trace,tokio_postgres=debug").unwrap();
-            tracing::debug!(target: "tokio_postgres", "asked for");
+            tracing::debug!(target: "tokio_postgres", "requested");
         });
         assert!(!text.contains("a secret"), "{text}");
         assert_eq!(text.matches("own line").count(), 4, "{text}");
-        assert!(text.contains("asked for"), "{text}");
+        assert!(text.contains("requested"), "{text}");
     }
 
     #[test]
     fn json_fields_are_flattened() {
-        let text = capture_logs(LogFormat::Json, |_, opener| {
-            opener.send(()).unwrap();
+        let text = capture_logs(LogFormat::Json, |_, unblock| {
+            unblock.send(()).unwrap();
             tracing::info!(agent.id = "a", "agent connected");
         });
         let line: serde_json::Value = serde_json::from_str(text.trim()).unwrap();
@@ -430,8 +432,8 @@ mod tests {
 
     #[test]
     fn a_long_line_is_truncated_and_terminated() {
-        let text = capture_logs(LogFormat::Text, |_, opener| {
-            opener.send(()).unwrap();
+        let text = capture_logs(LogFormat::Text, |_, unblock| {
+            unblock.send(()).unwrap();
             tracing::info!("{}", "x".repeat(10 * LINE_BYTES_MAX));
             tracing::info!("after");
         });

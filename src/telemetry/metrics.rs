@@ -27,7 +27,7 @@ const DISPATCH_BUCKETS: [f64; 16] = [
 ];
 
 /// Buckets for the time until a configuration is applied, from 10 ms to an hour.
-const LONG_BUCKETS: [f64; 12] = [
+const APPLY_BUCKETS: [f64; 12] = [
     0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0,
 ];
 
@@ -47,7 +47,7 @@ impl Metrics {
         let handle = PrometheusBuilder::new()
             .set_buckets_for_metric(
                 Matcher::Full(names::APPLY_DURATION.to_owned()),
-                &LONG_BUCKETS,
+                &APPLY_BUCKETS,
             )?
             .set_buckets_for_metric(
                 Matcher::Full(names::DISPATCH_ENVELOPE_AGE.to_owned()),
@@ -59,7 +59,7 @@ impl Metrics {
         describe_leases();
         describe_fleet();
         describe_backups();
-        describe_bounds();
+        describe_limits();
         describe_raft();
         describe_tls();
         describe_peers();
@@ -118,7 +118,7 @@ fn describe_backups() {
     );
 }
 
-fn describe_bounds() {
+fn describe_limits() {
     describe_counter!(
         names::BODIES_DROPPED,
         "Reported bodies that were dropped, by reason"

@@ -1,4 +1,5 @@
-//! The names of all metrics, with their types and labels.
+//! The names of all metrics, each documented with its type, then its labels in backticks, and sometimes the values of a
+//! label.
 
 /// Counter, `reason`: frames, bodies and connections that were refused.
 pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";

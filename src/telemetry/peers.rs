@@ -54,7 +54,7 @@ impl PeerRejection {
     }
 }
 
-/// Makes all counters visible at 0.
+/// Initializes all counters to 0, so that they are exported before their first increment.
 pub fn register() {
     for reason in PeerRejection::ALL {
         metrics::counter!(names::PEER_REFUSED, "reason" => reason.label()).absolute(0);

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use crate::clock::SystemClock;
 
 /// The same reason from the same address is logged again after this time.
-const REPEAT_MS: u64 = 3_600_000;
+const REPEAT_AFTER_MS: u64 = 3_600_000;
 
 /// The maximum number of lines per minute.
-const LINES_MAX: u32 = 10;
+const LINES_PER_MINUTE_MAX: u32 = 10;
 const MINUTE_MS: u64 = 60_000;
 
 static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
@@ -42,7 +42,8 @@ pub fn refused_with(client: IpAddr, reason: &'static str, detail: &str) {
 /// The recently logged refusals.
 #[derive(Debug)]
 struct RefusalLog {
-    /// Entries expire after [`REPEAT_MS`], so the rate limit bounds the size.
+    /// The time at which each address and reason was last logged. Entries expire after [`REPEAT_AFTER_MS`], so the rate
+    /// limit bounds the size.
     logged: BTreeMap<(IpAddr, &'static str), u64>,
     minute_began_ms: u64,
     lines: u32,
@@ -64,16 +65,16 @@ impl RefusalLog {
     /// logged.
     fn log(&mut self, client: IpAddr, reason: &'static str, now_ms: u64) -> Option<u64> {
         let key = (client, reason);
-        let is_fresh = |at_ms: &u64| now_ms.saturating_sub(*at_ms) < REPEAT_MS;
-        if self.logged.get(&key).is_some_and(is_fresh) {
+        let is_recent = |at_ms: &u64| now_ms.saturating_sub(*at_ms) < REPEAT_AFTER_MS;
+        if self.logged.get(&key).is_some_and(is_recent) {
             return None;
         }
         if now_ms.saturating_sub(self.minute_began_ms) >= MINUTE_MS {
             self.minute_began_ms = now_ms;
             self.lines = 0;
-            self.logged.retain(|_, at_ms| is_fresh(at_ms));
+            self.logged.retain(|_, at_ms| is_recent(at_ms));
         }
-        if self.lines >= LINES_MAX {
+        if self.lines >= LINES_PER_MINUTE_MAX {
             self.left_out += 1;
             return None;
         }
@@ -97,17 +98,17 @@ mod tests {
     fn address_that_tries_again_is_logged_once_an_hour_for_each_reason() {
         let mut refusals = RefusalLog::new();
         assert_eq!(refusals.log(address(1), "token", 0), Some(0));
-        assert_eq!(refusals.log(address(1), "token", REPEAT_MS - 1), None);
+        assert_eq!(refusals.log(address(1), "token", REPEAT_AFTER_MS - 1), None);
         assert_eq!(refusals.log(address(1), "tls", 1), Some(0));
         assert_eq!(refusals.log(address(2), "token", 1), Some(0));
-        assert_eq!(refusals.log(address(1), "token", REPEAT_MS), Some(0));
+        assert_eq!(refusals.log(address(1), "token", REPEAT_AFTER_MS), Some(0));
     }
 
     #[test]
     fn lines_per_minute_are_limited_and_the_rest_is_counted() {
         let mut refusals = RefusalLog::new();
         let lines = (0..1_000).filter_map(|number| refusals.log(address(number), "token", 5));
-        assert_eq!(lines.count(), LINES_MAX as usize);
+        assert_eq!(lines.count(), LINES_PER_MINUTE_MAX as usize);
         assert_eq!(
             refusals.log(address(2_000), "token", 5 + MINUTE_MS),
             Some(990)
@@ -115,11 +116,12 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_forgotten() {
+    fn old_entries_expire_so_memory_is_bounded() {
         let mut refusals = RefusalLog::new();
         for number in 0..10_000 {
             refusals.log(address(number), "token", u64::from(number) * MINUTE_MS / 20);
-            assert!(refusals.logged.len() <= 61 * LINES_MAX as usize);
+            // Entries live for 60 minutes and are removed once per minute.
+            assert!(refusals.logged.len() <= 61 * LINES_PER_MINUTE_MAX as usize);
         }
     }
 }

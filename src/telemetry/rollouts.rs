@@ -5,7 +5,7 @@ use metrics::{counter, describe_counter, describe_gauge};
 
 use super::names;
 
-/// Describes the metrics, and makes the counters of gates visible at 0, so that alerts notice their first increase.
+/// Describes the metrics, and initializes the gate counters to 0, so that alerts detect their first increase.
 pub(super) fn register() {
     describe_gauge!(names::ROLLOUTS, "Stored rollouts, by state");
     describe_counter!(

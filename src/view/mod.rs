@@ -1,4 +1,4 @@
-//! The external form of values, shared by REST, history, events and the command line.
+//! Converts internal values to the form that users see in the REST API, history, events and the command line.
 
 pub(crate) mod confirmed;
 pub(crate) mod names;

@@ -1,4 +1,4 @@
-//! Decodes stored protobuf bodies for display.
+//! Decodes the protobuf messages that agents reported, such as health and effective configuration, for display.
 
 use std::io;
 

@@ -4,12 +4,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// 9999-12-31T23:59:59.999Z. Later times are clamped, because RFC 3339 years have four digits.
-const LATEST_MS: u64 = 253_402_300_799_999;
+const TIMESTAMP_MS_MAX: u64 = 253_402_300_799_999;
 
 /// Formats milliseconds since 1970.
 #[must_use]
 pub fn rfc3339(ms: u64) -> String {
-    let nanos = i128::from(ms.min(LATEST_MS)) * 1_000_000;
+    let nanos = i128::from(ms.min(TIMESTAMP_MS_MAX)) * 1_000_000;
     let at = OffsetDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     format!(
         "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static BARRIERS: AtomicU64 = AtomicU64::new(0);
 
-/// Returns the number of disk barriers since the start of the process.
+/// Returns how often the replacement function has called `fdatasync` (a *disk barrier*) in this process.
 pub fn barriers() -> u64 {
     BARRIERS.load(Ordering::Relaxed)
 }

@@ -17,10 +17,10 @@ use sha2::{Digest, Sha256};
 pub struct Bodies {
     dir: PathBuf,
     /// Number of the next temporary file.
-    written: Arc<AtomicU64>,
+    next_temp_number: Arc<AtomicU64>,
 }
 
-/// Result of a sweep.
+/// The numbers of files that [`Bodies::sweep`] kept and removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BodySweep {
     /// Files that were kept.
@@ -49,7 +49,7 @@ impl Bodies {
         }
         Ok(Self {
             dir: dir.to_owned(),
-            written: Arc::default(),
+            next_temp_number: Arc::default(),
         })
     }
 
@@ -58,7 +58,7 @@ impl Bodies {
         BodyHash(Sha256::digest(body).into())
     }
 
-    /// The directory.
+    /// Returns the directory that holds the files.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -86,7 +86,7 @@ impl Bodies {
                 .mode(0o700)
                 .create(parent)?;
         }
-        let number = self.written.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_temp_number.fetch_add(1, Ordering::Relaxed);
         let temporary = self.dir.join(format!("{number}.new"));
         let written = write(&temporary, body).and_then(|()| std::fs::rename(&temporary, path));
         if written.is_err() {
@@ -122,8 +122,9 @@ impl Bodies {
         }
     }
 
-    /// Removes every body that is older than `older_than` and that `keep` rejects. If the rest exceeds `bytes_max`,
-    /// it also removes the oldest ones.
+    /// Removes every body that is older than `older_than` and for which `keep` returns false.
+    ///
+    /// If the remaining bodies exceed `bytes_max`, the oldest of them are removed as well.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
@@ -215,35 +216,51 @@ mod tests {
 
     #[test]
     fn a_damaged_body_is_treated_as_missing() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let bodies = Bodies::open(dir.path()).expect("opens");
-        let (hash, is_new) = bodies.put(b"effective: yes").expect("written");
-        assert!(is_new && !bodies.put(b"effective: yes").expect("written").1);
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let bodies = Bodies::open(dir.path()).expect("opening should succeed");
+        let (hash, is_new) = bodies
+            .put(b"effective: yes")
+            .expect("the write should succeed");
+        assert!(
+            is_new
+                && !bodies
+                    .put(b"effective: yes")
+                    .expect("the write should succeed")
+                    .1
+        );
         assert_eq!(
-            bodies.get(hash).expect("read"),
+            bodies.get(hash).expect("the read should succeed"),
             Some(b"effective: yes".to_vec())
         );
-        std::fs::write(bodies.path(hash), b"something else").expect("damaged");
-        assert_eq!(bodies.get(hash).expect("read"), None);
-        assert_eq!(bodies.get(Bodies::hash(b"never")).expect("read"), None);
+        std::fs::write(bodies.path(hash), b"something else").expect("the write should succeed");
+        assert_eq!(bodies.get(hash).expect("the read should succeed"), None);
+        assert_eq!(
+            bodies
+                .get(Bodies::hash(b"never"))
+                .expect("the read should succeed"),
+            None
+        );
     }
 
     #[test]
     fn a_sweep_keeps_referenced_bodies_within_the_size_limit() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let bodies = Bodies::open(dir.path()).expect("opens");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let bodies = Bodies::open(dir.path()).expect("opening should succeed");
         let hashes: Vec<_> = (0..4_u8)
-            .map(|n| bodies.put(&[n; 100]).expect("written").0)
+            .map(|n| bodies.put(&[n; 100]).expect("the write should succeed").0)
             .collect();
         let swept = bodies
             .sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false)
-            .expect("readable");
+            .expect("the read should succeed");
         assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
         let far_future = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(10_000_000_000);
         let swept = bodies
             .sweep(250, far_future, |hash| hash != hashes[0])
-            .expect("readable");
+            .expect("the read should succeed");
         assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, 200, 2));
-        assert_eq!(bodies.get(hashes[0]).expect("read"), None);
+        assert_eq!(
+            bodies.get(hashes[0]).expect("the read should succeed"),
+            None
+        );
     }
 }

@@ -11,14 +11,14 @@ use serde::de::DeserializeOwned;
 /// First byte of every envelope.
 const MAGIC: u8 = 0xA5;
 
-/// Version of the body encoding. Another encoding gets another number.
+/// Version of the body encoding. It must change whenever the encoding changes.
 const FORMAT: u16 = 1;
 
 /// `[magic u8][format u16][kind u16][length u32]`, big-endian.
-const HEAD_BYTES: usize = 9;
+const HEADER_BYTES: usize = 9;
 
 /// crc32c of all preceding bytes.
-const TAIL_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
 /// Largest stored value. A log entry has less than 512 KiB, a part of a configuration body less than 300 KiB.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -42,7 +42,7 @@ pub enum EnvelopeKind {
     Vote = 2,
     /// A log ID, for example how far the log was purged.
     LogId = 3,
-    /// How far the stored rows are applied.
+    /// The last log entry that the stored rows reflect.
     Applied = 4,
     /// A row of the fleet.
     Row = 5,
@@ -67,7 +67,7 @@ pub enum EnvelopeKind {
 /// # Errors
 /// Fails if the value is larger than the limit for stored values.
 pub fn encode<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
-    seal::<T, BODY_BYTES_MAX>(kind, value)
+    encode_envelope::<T, BODY_BYTES_MAX>(kind, value)
 }
 
 /// Encodes a message to another node.
@@ -75,10 +75,13 @@ pub fn encode<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>
 /// # Errors
 /// Fails if the value is larger than the limit for messages.
 pub fn encode_message<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
-    seal::<T, MESSAGE_BYTES_MAX>(kind, value)
+    encode_envelope::<T, MESSAGE_BYTES_MAX>(kind, value)
 }
 
-fn seal<T: Serialize, const MAX: usize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
+fn encode_envelope<T: Serialize, const MAX: usize>(
+    kind: EnvelopeKind,
+    value: &T,
+) -> io::Result<Vec<u8>> {
     let body = bincode::serde::encode_to_vec(value, bincode::<MAX>()).map_err(io::Error::other)?;
     if body.len() > MAX {
         return Err(io::Error::other(format!(
@@ -87,7 +90,7 @@ fn seal<T: Serialize, const MAX: usize>(kind: EnvelopeKind, value: &T) -> io::Re
         )));
     }
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-    let mut out = Vec::with_capacity(HEAD_BYTES + body.len() + TAIL_BYTES);
+    let mut out = Vec::with_capacity(HEADER_BYTES + body.len() + CHECKSUM_BYTES);
     out.push(MAGIC);
     out.extend_from_slice(&FORMAT.to_be_bytes());
     out.extend_from_slice(&(kind as u16).to_be_bytes());
@@ -103,7 +106,7 @@ fn seal<T: Serialize, const MAX: usize>(kind: EnvelopeKind, value: &T) -> io::Re
 /// # Errors
 /// Fails if the kind, the format or the checksum is wrong, or if bytes are left over.
 pub fn decode<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
-    unseal::<T, BODY_BYTES_MAX>(kind, bytes)
+    decode_envelope::<T, BODY_BYTES_MAX>(kind, bytes)
 }
 
 /// Decodes a message that another node encoded with [`encode_message`].
@@ -111,14 +114,14 @@ pub fn decode<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Resu
 /// # Errors
 /// Fails in the same cases as [`decode`].
 pub fn decode_message<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
-    unseal::<T, MESSAGE_BYTES_MAX>(kind, bytes)
+    decode_envelope::<T, MESSAGE_BYTES_MAX>(kind, bytes)
 }
 
-fn unseal<T: DeserializeOwned, const MAX: usize>(
+fn decode_envelope<T: DeserializeOwned, const MAX: usize>(
     kind: EnvelopeKind,
     bytes: &[u8],
 ) -> io::Result<T> {
-    let body = open(kind, bytes)?;
+    let body = verify_envelope(kind, bytes)?;
     let (value, used) = bincode::serde::decode_from_slice(body, bincode::<MAX>())
         .map_err(|error| invalid(kind, &error))?;
     if used != body.len() {
@@ -127,16 +130,16 @@ fn unseal<T: DeserializeOwned, const MAX: usize>(
     Ok(value)
 }
 
-fn open(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
-    let tail = bytes.len().checked_sub(TAIL_BYTES);
+fn verify_envelope(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
+    let tail = bytes.len().checked_sub(CHECKSUM_BYTES);
     let (head, body, crc) = tail
         .and_then(|tail| {
             let (rest, crc) = bytes.split_at(tail);
-            let (head, body) = rest.split_at_checked(HEAD_BYTES)?;
+            let (head, body) = rest.split_at_checked(HEADER_BYTES)?;
             Some((head, body, crc))
         })
         .ok_or_else(|| invalid(kind, &"the envelope is incomplete"))?;
-    let sum = crc32c::crc32c(&bytes[..bytes.len() - TAIL_BYTES]).to_be_bytes();
+    let sum = crc32c::crc32c(&bytes[..bytes.len() - CHECKSUM_BYTES]).to_be_bytes();
     if sum != crc {
         return Err(invalid(kind, &"the checksum does not match"));
     }
@@ -168,9 +171,10 @@ mod tests {
     #[test]
     fn encoded_values_are_decoded() {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
-        let bytes = encode(EnvelopeKind::Row, &value).expect("encodes");
+        let bytes = encode(EnvelopeKind::Row, &value).expect("encoding should succeed");
         assert_eq!(
-            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("decodes"),
+            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes)
+                .expect("decoding should succeed"),
             value
         );
         assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
@@ -178,7 +182,7 @@ mod tests {
 
     #[test]
     fn any_changed_byte_is_detected() {
-        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("encodes");
+        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("encoding should succeed");
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
@@ -194,19 +198,20 @@ mod tests {
 
     #[test]
     fn malicious_lengths_are_errors_and_allocate_nothing() {
-        let hostile = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("encodes");
-        assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &hostile).is_err());
-        assert!(decode::<String>(EnvelopeKind::Row, &hostile).is_err());
-        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("encodes");
+        let malicious = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("encoding should succeed");
+        assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &malicious).is_err());
+        assert!(decode::<String>(EnvelopeKind::Row, &malicious).is_err());
+        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("encoding should succeed");
         assert!(decode::<u8>(EnvelopeKind::Row, &left_over).is_err());
     }
 
     #[test]
     fn messages_may_be_larger_than_stored_values() {
         let large = vec!["x".repeat(BODY_BYTES_MAX); 8];
-        let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB");
-        let again: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decodes");
-        assert!(again == large);
+        let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB should fit");
+        let decoded: Vec<String> =
+            decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decoding should succeed");
+        assert!(decoded == large);
         assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
         assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());
         let larger = "x".repeat(MESSAGE_BYTES_MAX + 1);

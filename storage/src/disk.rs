@@ -1,4 +1,4 @@
-//! Free space of the disk, and the watermark below which a node refuses writes.
+//! Monitors free disk space. A node refuses writes when the free space falls below a limit, the *watermark*.
 //!
 //! sled does not survive a full disk, so writes stop before the disk is full.
 
@@ -11,7 +11,7 @@ use crate::format;
 
 /// Largest default watermark. On a small disk, a tenth of its size is used instead.
 const WATERMARK_BYTES_MAX: u64 = 256 * 1024 * 1024;
-const WATERMARK_SHARE: u64 = 10;
+const WATERMARK_DIVISOR: u64 = 10;
 
 /// Data that can be requested again is stored only while the free space is this many times the watermark.
 const SPARE_FACTOR: u64 = 3;
@@ -62,7 +62,7 @@ impl Disk {
     pub fn state(&self) -> io::Result<DiskState> {
         let stat = rustix::fs::statvfs(&self.path)?;
         let default_watermark =
-            (stat.f_blocks * stat.f_frsize / WATERMARK_SHARE).min(WATERMARK_BYTES_MAX);
+            (stat.f_blocks * stat.f_frsize / WATERMARK_DIVISOR).min(WATERMARK_BYTES_MAX);
         Ok(DiskState {
             used_bytes: stat.f_blocks.saturating_sub(stat.f_bfree) * stat.f_frsize,
             free_bytes: stat.f_bavail * stat.f_frsize,
@@ -70,8 +70,9 @@ impl Disk {
         })
     }
 
-    /// Returns whether there is space for data that can be requested again. The limit is well above the watermark, so
-    /// that the log can still be written when such data is refused.
+    /// Returns whether there is space for data that can be requested again.
+    ///
+    /// Such data is refused well before the watermark is reached, which leaves space for the log.
     pub fn has_spare_space(&self) -> bool {
         let state = self.state();
         state.is_ok_and(|state| {
@@ -106,17 +107,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_below_its_watermark_refuses_and_recovers() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn writes_are_refused_only_below_the_watermark() {
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         assert_eq!(Disk::new(dir.path(), Some(1)).refusal(), None);
         let refusal = Disk::new(dir.path(), Some(u64::MAX))
             .refusal()
-            .expect("refused");
+            .expect("writes should be refused");
         assert!(refusal.contains("almost full"), "{refusal}");
         assert!(Disk::new(dir.path(), Some(1)).has_spare_space());
         let free = Disk::new(dir.path(), None)
             .state()
-            .expect("statvfs succeeds")
+            .expect("statvfs should succeed")
             .free_bytes;
         let half = Disk::new(dir.path(), Some(free / 2));
         assert!(half.refusal().is_none() && !half.has_spare_space());

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use crate::kv::Kv;
 
-/// Callbacks that may wait for one flush. [`Flusher::then`] blocks while the queue is full.
-const WAITING_MAX: usize = 4096;
+/// Maximum number of callbacks that wait for a flush. [`Flusher::then`] blocks while the queue is full.
+const PENDING_CALLBACKS_MAX: usize = 4096;
 
 type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -33,32 +33,32 @@ pub struct ManualFlusher {
 struct ManualFlushState {
     kv: Arc<dyn Kv>,
     jobs: Receiver<FlushCallback>,
-    state: Result<(), String>,
+    flush_result: Result<(), String>,
 }
 
 impl std::fmt::Debug for ManualFlusher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FlushTurns")
+        f.write_str("ManualFlusher")
     }
 }
 
 impl ManualFlusher {
     /// Flushes once, then notifies all waiting callers in order.
-    pub fn take(&self) {
+    pub fn flush_pending(&self) {
         // a callback may request another flush, which runs in the next call
-        let (waiting, state) = {
+        let (callbacks, flush_result) = {
             let mut inner = self.inner.lock();
-            let waiting: Vec<FlushCallback> = inner.jobs.try_iter().collect();
-            if waiting.is_empty() {
+            let callbacks: Vec<FlushCallback> = inner.jobs.try_iter().collect();
+            if callbacks.is_empty() {
                 return;
             }
-            if inner.state.is_ok() {
-                inner.state = inner.kv.flush().map_err(|error| error.to_string());
+            if inner.flush_result.is_ok() {
+                inner.flush_result = inner.kv.flush().map_err(|error| error.to_string());
             }
-            (waiting, inner.state.clone())
+            (callbacks, inner.flush_result.clone())
         };
-        for done in waiting {
-            done(state.clone().map_err(io::Error::other));
+        for callback in callbacks {
+            callback(flush_result.clone().map_err(io::Error::other));
         }
     }
 }
@@ -76,10 +76,10 @@ impl Flusher {
     /// # Errors
     /// Fails if the thread cannot be started.
     pub fn start(kv: Arc<dyn Kv>, timer: FlushTimer) -> io::Result<Self> {
-        let (jobs, receiver) = sync_channel(WAITING_MAX);
+        let (jobs, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
         std::thread::Builder::new()
             .name("flush".to_owned())
-            .spawn(move || drive(&*kv, &receiver, &timer))?;
+            .spawn(move || run_flush_thread(&*kv, &receiver, &timer))?;
         Ok(Self {
             jobs,
             manual_flusher: None,
@@ -88,12 +88,12 @@ impl Flusher {
 
     /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
     pub fn manual(kv: Arc<dyn Kv>) -> (Self, ManualFlusher) {
-        let (jobs, receiver) = sync_channel(WAITING_MAX);
+        let (jobs, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
         let manual = ManualFlusher {
             inner: Arc::new(Mutex::new(ManualFlushState {
                 kv,
                 jobs: receiver,
-                state: Ok(()),
+                flush_result: Ok(()),
             })),
         };
         let flusher = Self {
@@ -103,13 +103,13 @@ impl Flusher {
         (flusher, manual)
     }
 
-    /// Calls `done` after the next flush that starts after this call.
+    /// Calls `callback` after the next flush that starts after this call.
     ///
     /// # Errors
     /// Fails if the flush thread has ended.
-    pub fn then(&self, done: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
+    pub fn then(&self, callback: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
         self.jobs
-            .send(Box::new(done))
+            .send(Box::new(callback))
             .map_err(|_| io::Error::other("the flush thread has ended"))
     }
 
@@ -131,13 +131,13 @@ impl Flusher {
         let (notifier, receiver) = sync_channel(1);
         self.then(move |result| drop(notifier.send(result)))?;
         if let Some(flusher) = &self.manual_flusher {
-            flusher.take();
+            flusher.flush_pending();
         }
         receiver.recv().map_err(io::Error::other)?
     }
 }
 
-/// Returns a timer that only runs the flush.
+/// Returns a [`FlushTimer`] that runs the flush without measuring it.
 pub fn untimed() -> FlushTimer {
     Arc::new(|flush| flush())
 }
@@ -146,17 +146,17 @@ pub fn untimed() -> FlushTimer {
 ///
 /// After a failed flush, every later request fails as well. The disk may have dropped the failed writes, and a later
 /// successful flush would not reveal that.
-fn drive(kv: &dyn Kv, jobs: &Receiver<FlushCallback>, timer: &FlushTimer) {
-    let mut waiting = Vec::new();
-    let mut state = Ok(());
+fn run_flush_thread(kv: &dyn Kv, jobs: &Receiver<FlushCallback>, timer: &FlushTimer) {
+    let mut callbacks = Vec::new();
+    let mut flush_result = Ok(());
     while let Ok(job) = jobs.recv() {
-        waiting.push(job);
-        waiting.extend(jobs.try_iter());
-        if state.is_ok() {
-            state = timer(&|| kv.flush()).map_err(|error| error.to_string());
+        callbacks.push(job);
+        callbacks.extend(jobs.try_iter());
+        if flush_result.is_ok() {
+            flush_result = timer(&|| kv.flush()).map_err(|error| error.to_string());
         }
-        for done in waiting.drain(..) {
-            done(state.clone().map_err(io::Error::other));
+        for callback in callbacks.drain(..) {
+            callback(flush_result.clone().map_err(io::Error::other));
         }
     }
 }
@@ -169,10 +169,11 @@ mod tests {
     #[test]
     fn every_flush_fails_after_a_failed_flush() {
         let kv = CrashKv::default();
-        let flusher = Flusher::start(Arc::new(kv.clone()), untimed()).expect("starts");
-        flusher.wait().expect("flushed");
+        let flusher =
+            Flusher::start(Arc::new(kv.clone()), untimed()).expect("startup should succeed");
+        flusher.wait().expect("the flush should succeed");
         kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())])
-            .expect("written");
+            .expect("the write should succeed");
         kv.fail();
         assert!(flusher.wait().is_err());
         // the disk recovers, but the lost write stays lost
@@ -182,14 +183,17 @@ mod tests {
 
     #[test]
     fn callers_are_notified_in_order() {
-        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed()).expect("starts");
+        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed())
+            .expect("startup should succeed");
         let (notifier, receiver) = sync_channel(100);
         for number in 0..100 {
             let notifier = notifier.clone();
-            let done = move |_| notifier.send(number).expect("there is room");
-            flusher.then(done).expect("runs");
+            let callback = move |_| notifier.send(number).expect("the channel should be open");
+            flusher
+                .then(callback)
+                .expect("the thread should be running");
         }
-        flusher.wait().expect("flushed");
+        flusher.wait().expect("the flush should succeed");
         assert_eq!(
             receiver.try_iter().collect::<Vec<_>>(),
             Vec::from_iter(0..100)

@@ -1,7 +1,8 @@
 //! The `format` file, which prevents a program from opening a data directory that it cannot read.
 //!
-//! The format is 1 up to feature level 4, and equals the level from then on. A remark after the number names the
-//! version that is needed. Older programs cannot know that version, but they print the remark.
+//! The format number is 1 up to feature level 4, and equals the feature level above that. The number is followed by a
+//! remark with the Ampora version that is required. An older program prints this remark in its error message, because
+//! it cannot know which later version introduced the level.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,7 +10,7 @@ use std::path::Path;
 
 use ampora_raft::fleet::{SCALE_LEVEL, first_version};
 
-/// Start of the file.
+/// The text with which the file starts.
 pub(crate) const FORMAT_NAME: &str = "ampora data";
 
 /// Temporary name of the file while it is written.
@@ -28,7 +29,7 @@ pub(crate) fn raise(path: &Path, level: u16) -> io::Result<()> {
     }
 }
 
-/// Writes the file atomically. A partial file would make the directory look foreign.
+/// Writes the file atomically. A partial file would make the directory look as if another program had created it.
 fn write(path: &Path, format: &str) -> io::Result<()> {
     let temporary = path.join(FORMAT_NEW);
     let mut file = File::create(&temporary)?;

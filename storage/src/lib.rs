@@ -1,8 +1,9 @@
-//! Durable storage of a node: the Raft log, the rows of the fleet, reported configuration bodies, and agent history.
+//! Durable storage of a node: the Raft log, the replicated state (the *fleet*), reported configuration bodies, and
+//! agent history.
 //!
 //! [`kv`] is the interface to the key-value store (sled, or an in-memory model for tests). [`codec`] encodes all
 //! stored values. [`log`] and [`rows`] implement what consensus needs, and [`store`] opens everything in one
-//! directory. This crate knows neither OpAMP nor HTTP.
+//! directory. This crate depends on neither OpAMP nor HTTP.
 
 pub mod backup;
 pub mod barrier;

@@ -27,9 +27,9 @@ const ENTRIES: u8 = b'l';
 const ENTRIES_END: u8 = b'l' + 1;
 /// Length of the prefix and the index. The part number follows.
 const ENTRY_KEY_BYTES: usize = 9;
-const VOTE: &[u8] = b"m:vote";
-const PURGED: &[u8] = b"m:purged";
-const COMMITTED: &[u8] = b"m:committed";
+const VOTE_KEY: &[u8] = b"m:vote";
+const PURGED_KEY: &[u8] = b"m:purged";
+const COMMITTED_KEY: &[u8] = b"m:committed";
 
 /// Bytes of entries that one read for replication returns at most.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -84,7 +84,7 @@ impl Log {
         Self { kv, flusher }
     }
 
-    /// Initializes an empty log to continue after `state`, which another cluster applied, and stores a vote for `node`.
+    /// Initializes an empty log for a restore, so that it continues after `state`. Also stores a vote for `node`.
     ///
     /// This function does not flush. The rows are written next, and their flush covers the log as well.
     ///
@@ -93,8 +93,8 @@ impl Log {
     pub fn begin(&self, node: NodeId, state: &AppliedState) -> io::Result<()> {
         if let Some(last) = state.last() {
             let vote = Vote::new_committed(AppliedState::TERM, node.0);
-            self.write(EnvelopeKind::Vote, VOTE, &vote)?;
-            self.write(EnvelopeKind::LogId, PURGED, &last)?;
+            self.write(EnvelopeKind::Vote, VOTE_KEY, &vote)?;
+            self.write(EnvelopeKind::LogId, PURGED_KEY, &last)?;
         }
         Ok(())
     }
@@ -127,7 +127,7 @@ impl Log {
                 }
             }
         }
-        let committed = self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED)?;
+        let committed = self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?;
         let committed = committed.flatten().map_or(0, |id| id.index);
         let (term, index) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
         Ok(LogEnd {
@@ -253,7 +253,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        self.read(EnvelopeKind::Vote, VOTE)
+        self.read(EnvelopeKind::Vote, VOTE_KEY)
     }
 }
 
@@ -261,7 +261,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let purged: Option<LogId> = self.read(EnvelopeKind::LogId, PURGED)?;
+        let purged: Option<LogId> = self.read(EnvelopeKind::LogId, PURGED_KEY)?;
         let last = match self.kv.last(&[ENTRIES], &[ENTRIES_END])? {
             Some((key, _)) => {
                 // the key ends with the part number
@@ -282,18 +282,18 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::Vote, VOTE, vote)?;
+        self.write(EnvelopeKind::Vote, VOTE_KEY, vote)?;
         self.flusher.flushed().await
     }
 
-    /// Does not flush. The value only shortens the next start.
+    /// Does not flush, because losing this value only makes the next start slower.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::LogId, COMMITTED, &committed)
+        self.write(EnvelopeKind::LogId, COMMITTED_KEY, &committed)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         Ok(self
-            .read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED)?
+            .read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?
             .flatten())
     }
 
@@ -331,7 +331,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
-        self.write(EnvelopeKind::LogId, PURGED, &id)?;
+        self.write(EnvelopeKind::LogId, PURGED_KEY, &id)?;
         self.remove_before(id.index + 1)
     }
 }
@@ -343,12 +343,14 @@ mod tests {
     use super::*;
     use crate::store::{Store, StoreOptions};
 
-    /// Replays a log of terms and indexes on top of index 5 of term 1, with index 6 known to be committed.
+    /// Replays `(term, index)` entries after index 5 of term 1, with index 6 known to be committed.
+    ///
+    /// Returns the applied indexes and the number of unconfirmed entries.
     fn replay(entries: &[(u64, u64)]) -> io::Result<(Vec<u64>, u64)> {
         let dir = tempfile::tempdir()?;
         let store = Store::open(dir.path(), &StoreOptions::default()).map_err(io::Error::other)?;
         let (log, state) = (store.log(), |index| AppliedState::founded(NodeId(1), index));
-        log.write(EnvelopeKind::LogId, COMMITTED, &state(6).last())?;
+        log.write(EnvelopeKind::LogId, COMMITTED_KEY, &state(6).last())?;
         for (term, index) in entries {
             let mut id = state(*index).last().ok_or(io::ErrorKind::NotFound)?;
             id.leader_id.term = *term;
@@ -375,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_includes_unconfirmed_entries_but_no_replaced_ones_and_no_gap() {
+    fn replay_applies_unconfirmed_entries_skips_replaced_ones_and_rejects_gaps() {
         assert_eq!(replay(&[(1, 5), (1, 6), (2, 7)]).unwrap(), (vec![6, 7], 1));
         assert_eq!(replay(&[(0, 5), (0, 6)]).unwrap(), (vec![], 0));
         assert!(replay(&[(1, 7)]).is_err());

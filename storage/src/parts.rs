@@ -29,7 +29,7 @@ pub(crate) fn part_key(key: &[u8], part: usize) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-fn header(value: &[u8]) -> Option<(usize, usize, u32)> {
+fn parse_header(value: &[u8]) -> Option<(usize, usize, u32)> {
     let parts = u16::from_be_bytes(value.get(..2)?.try_into().ok()?);
     let length = u32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
     let crc = u32::from_be_bytes(value.get(6..HEADER_BYTES)?.try_into().ok()?);
@@ -97,20 +97,20 @@ pub fn remove(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8]) -> io::Result<()> {
 fn stored_parts(kv: &dyn Kv, key: &[u8]) -> io::Result<usize> {
     let first = kv.get(&part_key(key, 0)?)?;
     Ok(first
-        .and_then(|first| header(&first))
+        .and_then(|first| parse_header(&first))
         .map_or(0, |(parts, ..)| parts))
 }
 
 /// Returns the complete value of a key.
 ///
 /// # Errors
-/// Fails if the store cannot be read or if the value is incomplete. It never returns a part of a value.
+/// Fails if the store cannot be read or if the value is incomplete. A partial value is never returned.
 pub fn get(kv: &dyn Kv, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let Some(first) = kv.get(&part_key(key, 0)?)? else {
         return Ok(None);
     };
     let mut assembler = PartAssembler::begin(key, first)?;
-    while assembler.wants_more() {
+    while assembler.needs_more_parts() {
         let next = kv.get(&part_key(key, assembler.parts_seen)?)?;
         assembler.add(next.ok_or_else(|| damaged(key, "a part is missing"))?);
     }
@@ -135,7 +135,7 @@ impl PartAssembler {
     /// Fails if the part has no header.
     pub fn begin(key: &[u8], first: Vec<u8>) -> io::Result<Self> {
         let (parts, length, crc) =
-            header(&first).ok_or_else(|| damaged(key, "the header is incomplete"))?;
+            parse_header(&first).ok_or_else(|| damaged(key, "the header is incomplete"))?;
         let mut value = Vec::with_capacity(length.min(PARTS_MAX * VALUE_BYTES_MAX));
         value.extend_from_slice(first.get(HEADER_BYTES..).unwrap_or_default());
         Ok(Self {
@@ -149,7 +149,7 @@ impl PartAssembler {
     }
 
     /// Returns whether more parts are needed.
-    pub fn wants_more(&self) -> bool {
+    pub fn needs_more_parts(&self) -> bool {
         self.parts_seen < self.parts
     }
 
@@ -164,7 +164,7 @@ impl PartAssembler {
     /// # Errors
     /// Fails if the length or the checksum differs from the header.
     pub fn finish(self) -> io::Result<Vec<u8>> {
-        if self.wants_more() || self.value.len() != self.length {
+        if self.needs_more_parts() || self.value.len() != self.length {
             return Err(damaged(&self.key, "its length differs from the header"));
         }
         if crc32c::crc32c(&self.value) != self.crc {
@@ -182,23 +182,23 @@ fn damaged(key: &[u8], what: &str) -> io::Error {
 }
 
 /// Number of pairs that [`walk`] reads at a time.
-const PAGE: usize = 256;
+const PAIRS_PER_READ: usize = 256;
 
-/// Calls `each` with every complete value from `from` (inclusive) to `to` (exclusive), in key order, until it returns
+/// Calls `visit` with every complete value from `from` (inclusive) to `to` (exclusive), in key order, until it returns
 /// false.
 ///
 /// # Errors
-/// Fails if the store cannot be read, if a value is incomplete, or if `each` fails.
+/// Fails if the store cannot be read, if a value is incomplete, or if `visit` fails.
 pub fn walk(
     kv: &dyn Kv,
     from: &[u8],
     to: &[u8],
-    mut each: impl FnMut(&[u8], Vec<u8>) -> io::Result<bool>,
+    mut visit: impl FnMut(&[u8], Vec<u8>) -> io::Result<bool>,
 ) -> io::Result<()> {
     let mut from = from.to_vec();
     let mut assembler: Option<PartAssembler> = None;
     loop {
-        let page = kv.range(&from, to, PAGE)?;
+        let page = kv.range(&from, to, PAIRS_PER_READ)?;
         let Some((last, _)) = page.last() else {
             return match assembler {
                 Some(assembler) => Err(damaged(&assembler.key, "a part is missing")),
@@ -217,12 +217,12 @@ pub fn walk(
                 }
                 Some(current) => return Err(damaged(&current.key, "a part is missing")),
             };
-            if current.wants_more() {
+            if current.needs_more_parts() {
                 assembler = Some(current);
                 continue;
             }
             let key = current.key.clone();
-            if !each(&key, current.finish()?)? {
+            if !visit(&key, current.finish()?)? {
                 return Ok(());
             }
         }
@@ -236,8 +236,8 @@ mod tests {
 
     fn set(kv: &CrashKv, key: &[u8], value: &[u8]) {
         let mut ops = Vec::new();
-        put(kv, &mut ops, key, value).expect("fits");
-        kv.batch(ops).expect("written");
+        put(kv, &mut ops, key, value).expect("the value should fit");
+        kv.batch(ops).expect("the write should succeed");
     }
 
     #[test]
@@ -245,17 +245,27 @@ mod tests {
         let kv = CrashKv::default();
         for bytes in [0, 1, PART_BYTES, PART_BYTES + 1, 262_144, 1_048_576, 5] {
             let value: Vec<u8> = (0..bytes)
-                .map(|n| u8::try_from(n % 251).expect("fits the type"))
+                .map(|n| u8::try_from(n % 251).expect("the number should fit"))
                 .collect();
             set(&kv, b"key", &value);
-            assert_eq!(get(&kv, b"key").expect("readable"), Some(value));
-            let stored = kv.range(b"a", b"z", 1000).expect("read").len();
+            assert_eq!(
+                get(&kv, b"key").expect("the read should succeed"),
+                Some(value)
+            );
+            let stored = kv
+                .range(b"a", b"z", 1000)
+                .expect("the read should succeed")
+                .len();
             assert_eq!(stored, count(bytes), "{bytes} bytes");
         }
         let mut ops = Vec::new();
-        remove(&kv, &mut ops, b"key").expect("read");
-        kv.batch(ops).expect("removed");
-        assert!(kv.range(b"a", b"z", 9).expect("read").is_empty());
+        remove(&kv, &mut ops, b"key").expect("the read should succeed");
+        kv.batch(ops).expect("the removal should succeed");
+        assert!(
+            kv.range(b"a", b"z", 9)
+                .expect("the read should succeed")
+                .is_empty()
+        );
     }
 
     #[test]
@@ -269,7 +279,7 @@ mod tests {
             seen.push((key.to_vec(), value.len()));
             Ok(true)
         })
-        .expect("readable");
+        .expect("the read should succeed");
         assert_eq!(
             seen,
             [
@@ -284,11 +294,12 @@ mod tests {
     fn an_incomplete_value_is_an_error() {
         let kv = CrashKv::default();
         set(&kv, b"key", &[7; 9000]);
-        let second = part_key(b"key", 1).expect("valid key");
+        let second = part_key(b"key", 1).expect("the key should be valid");
         kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])])
-            .expect("written");
+            .expect("the write should succeed");
         assert!(get(&kv, b"key").is_err(), "a part of another value");
-        kv.batch(vec![Op::Remove(second)]).expect("removed");
+        kv.batch(vec![Op::Remove(second)])
+            .expect("the removal should succeed");
         assert!(get(&kv, b"key").is_err(), "a missing part");
         assert!(walk(&kv, b"a", b"z", |_, _| Ok(true)).is_err());
     }

@@ -1,4 +1,4 @@
-//! Reads the fleet of a stopped node without consensus, and without changing its rows or its log.
+//! Reads the fleet (the replicated state) from the store of a stopped node, without running Raft or changing the store.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,7 +23,7 @@ pub struct ReplayedStore {
     /// The end of the log.
     pub end: LogEnd,
     /// Changes that the replayed entries made to disk-only rows.
-    puts: BTreeMap<RowKey, Option<Row>>,
+    disk_only_rows: BTreeMap<RowKey, Option<Row>>,
     store: Store,
 }
 
@@ -35,14 +35,14 @@ impl ReplayedStore {
     pub fn new(store: Store) -> io::Result<Self> {
         let loaded = store.rows().load()?;
         let mut fleet = Fleet::load(loaded.rows.into_iter()).map_err(io::Error::other)?;
-        let mut puts = BTreeMap::new();
+        let mut disk_only_rows = BTreeMap::new();
         let end = store.log().replay(&loaded.state, |index, entry| {
-            puts.extend(fleet.apply(index, entry).puts)
+            disk_only_rows.extend(fleet.apply(index, entry).puts)
         })?;
         Ok(Self {
             fleet,
             end,
-            puts,
+            disk_only_rows,
             store,
         })
     }
@@ -54,7 +54,7 @@ impl ReplayedStore {
     pub fn export(&self, header: &Header, mut file: &File) -> io::Result<()> {
         let rows = self.store.rows();
         let read = |key: &RowKey| {
-            self.puts
+            self.disk_only_rows
                 .get(key)
                 .cloned()
                 .map_or_else(|| rows.read(key), Ok)

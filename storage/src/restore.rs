@@ -23,11 +23,11 @@ use crate::store::{OpenError, Store, StoreOptions, check_empty};
 pub struct NewCluster {
     /// The only node of the new cluster.
     pub node: NodeId,
-    /// The lineage of the new cluster, chosen at random.
+    /// The lineage of the new cluster: a random ID that distinguishes its history from that of the old cluster.
     pub lineage: u128,
     /// Wall time of the restore, for display.
     pub wall_ms: u64,
-    /// Whether the node survived the old cluster and keeps its key; see [`Fleet::recover`].
+    /// Whether the node was a member of the old cluster and keeps its key; see [`Fleet::recover`].
     pub is_survivor: bool,
 }
 
@@ -59,7 +59,7 @@ pub enum RestoreError {
     },
 }
 
-fn failed(step: &'static str) -> impl Fn(io::Error) -> RestoreError {
+fn io_error(step: &'static str) -> impl Fn(io::Error) -> RestoreError {
     move |source| RestoreError::Io { step, source }
 }
 
@@ -141,30 +141,33 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         options: &StoreOptions,
     ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
-        let start = if cluster.is_survivor {
+        let start_cluster = if cluster.is_survivor {
             Fleet::recover
         } else {
             Fleet::restore
         };
-        let applied = start(
+        let applied = start_cluster(
             &mut self.fleet,
             &Restore {
                 node: cluster.node,
                 lineage: cluster.lineage,
                 index: self.header.applied_index,
                 wall_ms: cluster.wall_ms,
-                made_ms: self.header.created_ms,
+                backup_ms: self.header.created_ms,
                 source: Arc::from(&*self.header.id),
             },
         );
         let state = AppliedState::founded(cluster.node, self.header.applied_index);
         let store = Store::open_to_restore(path, options)?;
-        format::raise(path, self.fleet.meta().feature_level).map_err(failed("write the format"))?;
+        format::raise(path, self.fleet.meta().feature_level)
+            .map_err(io_error("write the format"))?;
         store
             .log()
             .begin(cluster.node, &state)
-            .map_err(failed("begin the log"))?;
-        self.file.rewind().map_err(failed("read the file again"))?;
+            .map_err(io_error("begin the log"))?;
+        self.file
+            .rewind()
+            .map_err(io_error("read the file again"))?;
         let mut backup_rows = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
         let in_memory = fleet
@@ -180,8 +183,8 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let disk_only = backup_rows
             .by_ref()
             .filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
-        let all = in_memory.chain(added).map(Ok).chain(disk_only);
-        let encoded = all.map(|read: Result<(RowKey, Row), BackupError>| {
+        let all_rows = in_memory.chain(added).map(Ok).chain(disk_only);
+        let encoded = all_rows.map(|read: Result<(RowKey, Row), BackupError>| {
             let (key, row) = read.map_err(io::Error::other)?;
             let row = encode(EnvelopeKind::Row, &row)?;
             Ok((key, row))
@@ -189,7 +192,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         store
             .rows()
             .install_encoded(&state, encoded)
-            .map_err(failed("write the rows"))?;
+            .map_err(io_error("write the rows"))?;
         if backup_rows.reader.summary()?.sha256 != self.summary.sha256 {
             return Err(RestoreError::Changed);
         }
@@ -218,8 +221,8 @@ impl UnfinishedRestore {
     /// # Errors
     /// Fails if the directory cannot be written.
     pub fn finish(self) -> Result<(), RestoreError> {
-        let finish = self.store.restored(&self.path);
-        finish.map_err(failed("end the restore"))
+        let finish = self.store.finish_restore(&self.path);
+        finish.map_err(io_error("end the restore"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Stores the rows of the fleet, in the background after the log.
+//! Writes the fleet (the replicated state) to disk as rows. This happens in the background, after the log is written.
 //!
 //! Changes are collected in segments that end at a log entry. Each segment is one atomic batch together with the
 //! index that it covers. Repeated changes of a row are merged, and rows that are not written yet are read from
@@ -23,7 +23,7 @@ use self::keys::{generation_key, kinds_in_memory, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS_MAX, Fatal, Kv};
+use crate::kv::{BATCH_OPS_MAX, FatalErrorHandler, Kv};
 use crate::parts;
 
 /// Maximum number of rows in a segment, and therefore in one log entry.
@@ -33,7 +33,7 @@ const SEGMENT_ROWS_MAX: usize = 512;
 const SEGMENT_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes that may wait in memory. Above this limit, proposals are refused.
-const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
+const PENDING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Estimated size of a changed row before it is encoded: that of a large agent record.
 const ROW_BYTES: usize = 2048;
@@ -62,10 +62,10 @@ struct Shared {
     kv: Arc<dyn Kv>,
     flusher: Flusher,
     disk: Option<Disk>,
-    fatal: Fatal,
-    waiting: Mutex<PendingRows>,
+    on_fatal_error: FatalErrorHandler,
+    pending: Mutex<PendingRows>,
     wake: Condvar,
-    /// The valid generation. The lock is held while a segment or a snapshot is written.
+    /// The current generation of rows; each snapshot starts a new one. Locked while a segment or snapshot is written.
     generation: Mutex<u32>,
     durable: watch::Sender<u64>,
 }
@@ -89,7 +89,7 @@ struct Segment {
     dirty: BTreeSet<RowKey>,
     puts: BTreeMap<RowKey, Option<Row>>,
     bytes: usize,
-    /// Upper bound of the changes that `dirty` needs in the batch that writes it.
+    /// Upper bound on the number of store operations that are needed to write the rows in `dirty`.
     ops: usize,
 }
 
@@ -102,13 +102,13 @@ impl Rows {
         kv: Arc<dyn Kv>,
         flusher: Flusher,
         disk: Option<Disk>,
-        fatal: Fatal,
+        on_fatal_error: FatalErrorHandler,
     ) -> io::Result<Arc<Self>> {
-        let rows = Self::manual(kv, flusher, disk, fatal)?;
+        let rows = Self::manual(kv, flusher, disk, on_fatal_error)?;
         let writer = rows.shared.clone();
         std::thread::Builder::new()
             .name("rows".to_owned())
-            .spawn(move || writer.drive())?;
+            .spawn(move || writer.run_writer())?;
         Ok(rows)
     }
 
@@ -124,10 +124,10 @@ impl Rows {
         let shared = &*self.shared;
         let mut generation = shared.generation.lock();
         {
-            let mut waiting = shared.waiting.lock();
-            waiting.segments.clear();
-            waiting.puts.clear();
-            waiting.bytes = 0;
+            let mut pending = shared.pending.lock();
+            pending.segments.clear();
+            pending.puts.clear();
+            pending.bytes = 0;
         }
         let next = generation.wrapping_add(1);
         remove_other_generations(&*shared.kv, *generation)?;
@@ -145,14 +145,14 @@ impl Rows {
             generation: next,
             applied: state.clone(),
         };
-        let mut flip = Vec::new();
+        let mut switch = Vec::new();
         parts::put(
             &*shared.kv,
-            &mut flip,
+            &mut switch,
             APPLIED,
             &encode(EnvelopeKind::Applied, &head)?,
         )?;
-        shared.kv.batch(flip)?;
+        shared.kv.batch(switch)?;
         shared.flusher.wait()?;
         *generation = next;
         advance(&shared.durable, state.index());
@@ -170,7 +170,7 @@ impl std::fmt::Debug for Shared {
 
 impl Drop for Rows {
     fn drop(&mut self) {
-        self.shared.waiting.lock().stopped = true;
+        self.shared.pending.lock().stopped = true;
         self.shared.wake.notify_all();
     }
 }
@@ -242,20 +242,20 @@ impl Shared {
         disk.map_or(Ok(()), |disk| disk.raise_format(level))
     }
 
-    fn drive(&self) {
+    fn run_writer(&self) {
         loop {
             let urgent = {
-                let mut waiting = self.waiting.lock();
-                while waiting.segments.is_empty() && !waiting.urgent {
-                    if waiting.stopped {
+                let mut pending = self.pending.lock();
+                while pending.segments.is_empty() && !pending.urgent {
+                    if pending.stopped {
                         return;
                     }
-                    self.wake.wait(&mut waiting);
+                    self.wake.wait(&mut pending);
                 }
-                if !waiting.urgent && waiting.segments.len() < 2 && !waiting.stopped {
-                    self.wake.wait_for(&mut waiting, LINGER);
+                if !pending.urgent && pending.segments.len() < 2 && !pending.stopped {
+                    self.wake.wait_for(&mut pending, LINGER);
                 }
-                std::mem::take(&mut waiting.urgent)
+                std::mem::take(&mut pending.urgent)
             };
             if !self.write_and_notify(urgent) {
                 return;
@@ -265,29 +265,29 @@ impl Shared {
 
     /// Writes all waiting segments. Returns false after a failure, which is also reported to all waiting callers.
     fn write_and_notify(&self, flush: bool) -> bool {
-        let Err(error) = self.write_waiting(flush) else {
+        let Err(error) = self.write_pending(flush) else {
             return true;
         };
-        self.waiting.lock().failed = Some(error.to_string());
+        self.pending.lock().failed = Some(error.to_string());
         self.durable.send_modify(|_| {});
         // otherwise rows would pile up in memory without being written
-        (self.fatal)(&error);
+        (self.on_fatal_error)(&error);
         false
     }
 
-    fn write_waiting(&self, flush: bool) -> io::Result<()> {
+    fn write_pending(&self, flush: bool) -> io::Result<()> {
         let mut written = None;
         // segments that arrive during this round are written in the next one
-        let rounds = self.waiting.lock().segments.len();
+        let rounds = self.pending.lock().segments.len();
         for _ in 0..rounds {
             let generation = self.generation.lock();
-            let Some(segment) = self.waiting.lock().segments.pop_front() else {
+            let Some(segment) = self.pending.lock().segments.pop_front() else {
                 break;
             };
             self.write(&segment, *generation)?;
-            let mut waiting = self.waiting.lock();
-            waiting.bytes = waiting.bytes.saturating_sub(segment.bytes);
-            forget_written(&mut waiting, &segment);
+            let mut pending = self.pending.lock();
+            pending.bytes = pending.bytes.saturating_sub(segment.bytes);
+            evict_written(&mut pending, &segment);
             written = Some(segment.state.index());
         }
         if flush {
@@ -355,18 +355,18 @@ impl Shared {
 
 /// Advances the durable index. Waiting callers are notified even if the index stays the same.
 fn advance(durable: &watch::Sender<u64>, index: u64) {
-    durable.send_modify(|known| *known = index.max(*known));
+    durable.send_modify(|current| *current = index.max(*current));
 }
 
 /// Removes written rows from memory unless a later segment changes them. They are read from the store from now on.
-fn forget_written(waiting: &mut PendingRows, segment: &Segment) {
+fn evict_written(pending: &mut PendingRows, segment: &Segment) {
     for key in segment.puts.keys() {
-        let is_changed_later = waiting
+        let is_changed_later = pending
             .segments
             .iter()
             .any(|later| later.puts.contains_key(key));
         if !is_changed_later {
-            waiting.puts.remove(key);
+            pending.puts.remove(key);
         }
     }
 }
@@ -398,14 +398,14 @@ impl RowStore for Rows {
     }
 
     fn stage(&self, change: EntryChanges) {
-        let mut waiting = self.shared.waiting.lock();
+        let mut pending = self.shared.pending.lock();
         let puts = change.puts.iter().filter_map(|(_, row)| row.as_ref());
         let put_bytes: usize = puts.map(disk_only_bytes).sum();
         let bytes = put_bytes + change.dirty.len() * ROW_BYTES;
         let ops: usize = change.dirty.iter().map(ops_max).sum();
-        waiting.bytes += bytes;
-        waiting.puts.extend(change.puts.iter().cloned());
-        match waiting.segments.back_mut() {
+        pending.bytes += bytes;
+        pending.puts.extend(change.puts.iter().cloned());
+        match pending.segments.back_mut() {
             Some(last) if last.has_space_for(&change, bytes, ops) => {
                 last.state = change.state;
                 last.fleet = change.fleet;
@@ -415,7 +415,7 @@ impl RowStore for Rows {
                 last.ops += ops;
             }
             Some(_) | None => {
-                waiting.segments.push_back(Segment {
+                pending.segments.push_back(Segment {
                     state: change.state,
                     fleet: change.fleet,
                     dirty: change.dirty.into_iter().collect(),
@@ -430,11 +430,11 @@ impl RowStore for Rows {
     }
 
     fn backlog_percent(&self) -> usize {
-        self.shared.waiting.lock().bytes / (WAITING_BYTES_MAX / 100)
+        self.shared.pending.lock().bytes / (PENDING_BYTES_MAX / 100)
     }
 
     fn overloaded(&self) -> bool {
-        self.shared.waiting.lock().bytes > WAITING_BYTES_MAX
+        self.shared.pending.lock().bytes > PENDING_BYTES_MAX
     }
 
     fn refusal(&self) -> Option<String> {
@@ -453,10 +453,10 @@ impl RowStore for Rows {
                 if *durable.borrow_and_update() >= index {
                     return Ok(());
                 }
-                if let Some(failed) = &shared.waiting.lock().failed {
+                if let Some(failed) = &shared.pending.lock().failed {
                     return Err(io::Error::other(failed.clone()));
                 }
-                shared.waiting.lock().urgent = true;
+                shared.pending.lock().urgent = true;
                 shared.wake.notify_one();
                 durable.changed().await.map_err(io::Error::other)?;
             }
@@ -465,7 +465,7 @@ impl RowStore for Rows {
     }
 
     fn read(&self, key: &RowKey) -> io::Result<Option<Row>> {
-        if let Some(put) = self.shared.waiting.lock().puts.get(key) {
+        if let Some(put) = self.shared.pending.lock().puts.get(key) {
             return Ok(put.clone());
         }
         let generation = *self.shared.generation.lock();

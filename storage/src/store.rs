@@ -13,12 +13,12 @@ use rustix::io::Errno;
 use crate::disk::{Disk, DiskState};
 use crate::flush::{FlushTimer, Flusher, untimed};
 use crate::format::{self, FORMAT_NAME, FORMAT_NEW};
-use crate::kv::{Fatal, Kv, SledKv};
+use crate::kv::{FatalErrorHandler, Kv, SledKv};
 use crate::log::Log;
 use crate::rows::Rows;
 
 /// Marker file of a directory into which a backup is being restored.
-const RESTORING: &str = "restoring";
+const RESTORE_MARKER: &str = "restoring";
 
 /// Maximum number of attempts to take the lock. Other processes may briefly hold a shared lock to find its owner.
 const LOCK_ATTEMPTS_MAX: u32 = 10_000;
@@ -28,8 +28,8 @@ const LOCK_ATTEMPTS_MAX: u32 = 10_000;
 pub struct StoreOptions {
     /// Free bytes below which writes are refused. `None` selects the default watermark.
     pub watermark_bytes: Option<u64>,
-    /// Called with an error after which nothing more may be written. The process should exit.
-    pub fatal: Fatal,
+    /// Called after an error that makes further writes unsafe. The process should exit.
+    pub on_fatal_error: FatalErrorHandler,
     /// Runs each flush, so that it can be measured.
     pub timer: FlushTimer,
 }
@@ -38,7 +38,7 @@ impl Default for StoreOptions {
     fn default() -> Self {
         Self {
             watermark_bytes: None,
-            fatal: Arc::new(|_| {}),
+            on_fatal_error: Arc::new(|_| {}),
             timer: untimed(),
         }
     }
@@ -86,7 +86,7 @@ pub enum OpenError {
     },
     /// The disk is almost full.
     #[error("{0}: free disk space before the start")]
-    NoRoom(String),
+    DiskFull(String),
     /// An operation on the directory failed.
     #[error("cannot {step} in {path}")]
     Io {
@@ -122,7 +122,7 @@ impl Store {
         Self::open_for(path, options, OpenPurpose::Use)
     }
 
-    /// Opens an empty directory for a restore. The directory cannot be opened otherwise until [`Store::restored`] is
+    /// Opens an empty directory for a restore. [`Store::open`] refuses the directory until [`Store::finish_restore`] is
     /// called.
     ///
     /// # Errors
@@ -136,8 +136,8 @@ impl Store {
     ///
     /// # Errors
     /// Fails if the directory cannot be written.
-    pub fn restored(&self, path: &Path) -> io::Result<()> {
-        std::fs::remove_file(path.join(RESTORING))?;
+    pub fn finish_restore(&self, path: &Path) -> io::Result<()> {
+        std::fs::remove_file(path.join(RESTORE_MARKER))?;
         File::open(path)?.sync_all()
     }
 
@@ -164,17 +164,17 @@ impl Store {
         let is_new = check_format(path)?;
         let disk = Disk::new(path, options.watermark_bytes);
         if let Some(reason) = disk.refusal() {
-            return Err(OpenError::NoRoom(reason));
+            return Err(OpenError::DiskFull(reason));
         }
         if purpose == OpenPurpose::Restore {
-            File::create_new(path.join(RESTORING))
+            File::create_new(path.join(RESTORE_MARKER))
                 .and_then(|file| file.sync_all())
                 .map_err(io("mark the directory"))?;
         }
         if is_new {
             format::create(path).map_err(io("write the format"))?;
         }
-        let kv = SledKv::open(&path.join("store"), options.fatal.clone())
+        let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone())
             .map_err(io("open the store"))?;
         let kv = Arc::new(kv);
         let shared: Arc<dyn Kv> = kv.clone();
@@ -184,7 +184,7 @@ impl Store {
             shared,
             flusher.clone(),
             Some(disk.clone()),
-            options.fatal.clone(),
+            options.on_fatal_error.clone(),
         )
         .map_err(io("open the rows"))?;
         Ok(Self {
@@ -231,7 +231,7 @@ enum OpenPurpose {
 }
 
 fn is_unfinished(path: &Path) -> bool {
-    path.join(RESTORING).symlink_metadata().is_ok()
+    path.join(RESTORE_MARKER).symlink_metadata().is_ok()
 }
 
 /// Checks that a backup can be restored into a directory: it is empty or does not exist.
@@ -247,7 +247,7 @@ pub fn check_empty(path: &Path) -> Result<(), OpenError> {
     if is_unfinished(path) {
         return Err(OpenError::Unfinished(path.to_owned()));
     }
-    Err(match holder(path) {
+    Err(match lock_holder_pid(path) {
         Some(pid) => OpenError::Locked {
             path: path.to_owned(),
             pid,
@@ -263,7 +263,7 @@ pub fn is_in_use(path: &Path) -> Option<bool> {
     Some(is_locked(&file))
 }
 
-/// Returns whether another process holds the lock. This briefly takes a shared lock, which [`try_lock`] allows for.
+/// Returns whether another process holds the lock. This briefly takes a shared lock, which [`try_lock`] tolerates.
 fn is_locked(file: &File) -> bool {
     let locked = flock(file, FlockOperation::NonBlockingLockShared);
     locked == Err(Errno::WOULDBLOCK)
@@ -286,7 +286,7 @@ fn try_lock(file: &File) -> io::Result<bool> {
 }
 
 /// Returns the process ID of the lock's owner, if there is one. Changes nothing.
-fn holder(path: &Path) -> Option<String> {
+fn lock_holder_pid(path: &Path) -> Option<String> {
     let mut file = File::open(path.join("lock")).ok()?;
     if !is_locked(&file) {
         return None;
@@ -352,10 +352,10 @@ fn lock(path: &Path) -> Result<File, OpenError> {
             .truncate(false)
             .mode(0o600)
             .open(path.join("lock"))?;
-        let is_taken = try_lock(&file)?;
-        Ok((file, is_taken))
+        let is_acquired = try_lock(&file)?;
+        Ok((file, is_acquired))
     };
-    let claim = |mut file: File| -> io::Result<File> {
+    let write_pid = |mut file: File| -> io::Result<File> {
         file.set_len(0)?;
         file.rewind()?;
         write!(file, "{}", std::process::id())?;
@@ -367,7 +367,7 @@ fn lock(path: &Path) -> Result<File, OpenError> {
         source,
     };
     match open().map_err(io)? {
-        (file, true) => claim(file).map_err(io),
+        (file, true) => write_pid(file).map_err(io),
         (mut file, false) => {
             let mut pid = String::new();
             file.read_to_string(&mut pid).map_err(io)?;
@@ -385,10 +385,11 @@ mod tests {
 
     #[test]
     fn a_directory_is_used_by_one_process() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let path = dir.path().join("data");
-        let store = Store::open(&path, &StoreOptions::default()).expect("opens");
-        let refused = Store::open(&path, &StoreOptions::default()).expect_err("in use");
+        let store = Store::open(&path, &StoreOptions::default()).expect("opening should succeed");
+        let refused =
+            Store::open(&path, &StoreOptions::default()).expect_err("it should be locked");
         let pid = std::process::id().to_string();
         assert!(refused.to_string().contains(&pid), "{refused}");
         drop(store);
@@ -396,12 +397,13 @@ mod tests {
 
     #[test]
     fn checking_for_a_lock_does_not_prevent_a_start() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         assert_eq!(is_in_use(dir.path()), None);
-        let first = lock(dir.path()).expect("free");
+        let first = lock(dir.path()).expect("the lock should be free");
         assert_eq!(is_in_use(dir.path()), Some(true));
         assert!(
-            !try_lock(&File::open(dir.path().join("lock")).expect("opens")).expect("no I/O error")
+            !try_lock(&File::open(dir.path().join("lock")).expect("opening should succeed"))
+                .expect("locking should not fail")
         );
         drop(first);
         assert_eq!(is_in_use(dir.path()), Some(false));
@@ -434,30 +436,44 @@ mod tests {
 
     #[test]
     fn an_interrupted_first_start_can_be_repeated() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let full = StoreOptions {
             watermark_bytes: Some(u64::MAX),
             ..StoreOptions::default()
         };
-        let refused = Store::open(dir.path(), &full).expect_err("no room");
-        assert!(matches!(refused, OpenError::NoRoom(_)), "{refused}");
-        std::fs::write(dir.path().join(FORMAT_NEW), "amp").expect("written");
-        std::fs::create_dir(dir.path().join("lost+found")).expect("created");
+        let refused = Store::open(dir.path(), &full).expect_err("the disk should be full");
+        assert!(matches!(refused, OpenError::DiskFull(_)), "{refused}");
+        std::fs::write(dir.path().join(FORMAT_NEW), "amp").expect("the write should succeed");
+        std::fs::create_dir(dir.path().join("lost+found")).expect("mkdir should succeed");
         for _ in 0..3 {
             open_when_closed(dir.path());
         }
-        assert!(dir.path().join("format").try_exists().expect("readable"));
+        assert!(
+            dir.path()
+                .join("format")
+                .try_exists()
+                .expect("the read should succeed")
+        );
     }
 
     #[test]
     fn foreign_and_newer_directories_are_refused_unchanged() {
-        let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("thesis.txt"), "years of work").expect("written");
-        let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("foreign");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        std::fs::write(dir.path().join("thesis.txt"), "years of work")
+            .expect("the write should succeed");
+        let refused =
+            Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(matches!(refused, OpenError::Foreign(_)), "{refused}");
-        std::fs::write(dir.path().join("format"), "ampora data 99\n").expect("written");
-        let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("newer");
+        std::fs::write(dir.path().join("format"), "ampora data 99\n")
+            .expect("the write should succeed");
+        let refused =
+            Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(refused.to_string().contains("format 99"), "{refused}");
-        assert!(!dir.path().join("store").try_exists().expect("readable"));
+        assert!(
+            !dir.path()
+                .join("store")
+                .try_exists()
+                .expect("the read should succeed")
+        );
     }
 }

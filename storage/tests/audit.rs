@@ -1,4 +1,4 @@
-//! The stored audit chain: a snapshot carries it to another node, and replaying the log writes the same bytes.
+//! Tests that a snapshot transfers the audit records to another node, and that replaying the log recreates them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,20 +41,21 @@ impl Clock for NoopHooks {
     }
 }
 
-fn rows(kv: &CrashKv) -> (Arc<Rows>, Flusher) {
+fn open_rows(kv: &CrashKv) -> (Arc<Rows>, Flusher) {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-    let rows = Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
+    let rows =
+        Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
     (rows, flusher)
 }
 
 async fn start(kv: &CrashKv) -> Consensus {
-    let (rows, flusher) = rows(kv);
+    let (rows, flusher) = open_rows(kv);
     let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default());
     let log = Log::new(Arc::new(kv.clone()), flusher);
     let hooks = || Arc::new(NoopHooks);
     let started = Consensus::start(config, log, rows, hooks(), hooks(), hooks()).await;
-    started.expect("starts")
+    started.expect("startup should succeed")
 }
 
 async fn change_priority(consensus: &Consensus, priority: i32) {
@@ -72,18 +73,20 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
         idempotency: None,
     };
     let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));
-    let outcome = committed.await.expect("committed").outcome;
+    let outcome = committed.await.expect("the proposal should commit").outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
 
 /// Verifies the stored chain against the head in the rows. Returns the number of records.
 fn verify_chain(rows: &Rows) -> u64 {
-    let loaded = rows.load().expect("readable");
-    let fleet = Fleet::load(loaded.rows.into_iter()).expect("a fleet");
+    let loaded = rows.load().expect("the read should succeed");
+    let fleet = Fleet::load(loaded.rows.into_iter()).expect("the fleet should load");
     let head = fleet.audit();
     let mut previous = [0; 32];
     for seq in 1..=head.last {
-        let row = rows.read(&RowKey::Audit(seq)).expect("readable");
+        let row = rows
+            .read(&RowKey::Audit(seq))
+            .expect("the read should succeed");
         let Some(ampora_raft::rows::Row::Audit(record)) = row else {
             panic!("record {seq} is missing: {row:?}");
         };
@@ -100,7 +103,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -114,14 +117,19 @@ fn a_snapshot_contains_the_audit_records() {
         }
         consensus.shutdown().await;
         drop(consensus);
-        let (source, _flusher) = rows(&kv);
+        let (source, _flusher) = open_rows(&kv);
         assert_eq!(verify_chain(&source), 20);
-        let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loads");
-        let snapshot = machine.build_snapshot().await.expect("built");
-        let (target, _flusher) = rows(&CrashKv::default());
-        let mut other = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loads");
+        let mut machine =
+            StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loading should succeed");
+        let snapshot = machine
+            .build_snapshot()
+            .await
+            .expect("a snapshot should be built");
+        let (target, _flusher) = open_rows(&CrashKv::default());
+        let mut other = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0)
+            .expect("loading should succeed");
         let installed = other.install_snapshot(&snapshot.meta, snapshot.snapshot);
-        installed.await.expect("installed");
+        installed.await.expect("the snapshot should be installed");
         assert_eq!(verify_chain(&target), 20);
     });
 }
@@ -137,27 +145,37 @@ fn a_replay_writes_the_same_records() {
         }
         let records = async |consensus: &Consensus| {
             let read = consensus.read_audit(1..=5).await;
-            let read = read
-                .into_iter()
-                .map(|read| read.expect("readable").expect("the value exists"));
+            let read = read.into_iter().map(|read| {
+                read.expect("the read should succeed")
+                    .expect("the value should exist")
+            });
             read.collect::<Vec<_>>()
         };
         let before = records(&consensus).await;
         consensus.shutdown().await;
         drop(consensus);
-        let row_pairs = kv.range(b"r", b"s", 10_000).expect("read");
+        let row_pairs = kv
+            .range(b"r", b"s", 10_000)
+            .expect("the read should succeed");
         let mut removals: Vec<_> = row_pairs.into_iter().map(|(key, _)| key).collect();
         removals.push(b"m:applied\0\0".to_vec());
         let removals = removals.into_iter().map(ampora_storage::kv::Op::Remove);
-        kv.batch(removals.collect()).expect("written");
-        let (empty, _flusher) = rows(&kv);
-        assert!(empty.load().expect("readable").rows.is_empty());
+        kv.batch(removals.collect())
+            .expect("the write should succeed");
+        let (empty, _flusher) = open_rows(&kv);
+        assert!(
+            empty
+                .load()
+                .expect("the read should succeed")
+                .rows
+                .is_empty()
+        );
         let restarted = start(&kv).await;
         change_priority(&restarted, 5).await;
         assert_eq!(records(&restarted).await, before);
         assert_eq!(restarted.view().fleet.audit().last, 6);
         restarted.shutdown().await;
         drop(restarted);
-        assert_eq!(verify_chain(&rows(&kv).0), 6);
+        assert_eq!(verify_chain(&open_rows(&kv).0), 6);
     });
 }

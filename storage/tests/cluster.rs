@@ -52,7 +52,10 @@ fn register_node(id: u64) -> Proposal {
 }
 
 async fn put_group(member: &Member, name: &str) {
-    let committed = member.propose(create_group(name)).await.expect("committed");
+    let committed = member
+        .propose(create_group(name))
+        .await
+        .expect("the proposal should commit");
     assert!(
         matches!(committed.outcome, Outcome::Group { .. }),
         "{committed:?}"
@@ -61,17 +64,19 @@ async fn put_group(member: &Member, name: &str) {
     assert!(member.consensus().view().fleet.group(name).is_some());
 }
 
-/// Starts a founder and two nodes that joined it. All three are voters.
+/// Starts a cluster with one node and adds two more. All three are voters.
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
     one.propose(Proposal::Initialize { lineage: 7 })
         .await
-        .expect("founded");
+        .expect("initialization should succeed");
     let level = Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     };
-    one.propose(level).await.expect("raised");
+    one.propose(level)
+        .await
+        .expect("the level should be raised");
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }
@@ -82,7 +87,10 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
             node: joined.id,
             address: "a:3".to_owned(),
         };
-        one.consensus().step(step).await.expect("added");
+        one.consensus()
+            .step(step)
+            .await
+            .expect("the learner should be added");
         eventually("the node has the fleet", || {
             joined.consensus().view().fleet.group("b").is_some()
         })
@@ -92,7 +100,7 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     one.consensus()
         .step(MemberStep::Vote(voter_ids))
         .await
-        .expect("voters are set");
+        .expect("the voters should be set");
     for member in [&one, &two, &three] {
         eventually("the node knows the voters", || {
             member.consensus().status().voters.len() == 3
@@ -110,7 +118,7 @@ async fn leader_of(member: &Member) -> NodeId {
         found.is_some()
     })
     .await;
-    found.expect("a leader was found")
+    found.expect("there should be a leader")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +137,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
                 .consensus()
                 .read_barrier()
                 .await
-                .expect("a leader answers");
+                .expect("the leader should respond");
             assert!(
                 other
                     .consensus()
@@ -139,12 +147,12 @@ async fn any_node_accepts_writes_and_can_read_them() {
                     .is_some()
             );
         }
-        eventually("a quorum", || member.consensus().status().quorum).await;
+        eventually("there is a quorum", || member.consensus().status().quorum).await;
     }
     let duplicate = members[2]
         .propose(create_group("g0"))
         .await
-        .expect("committed");
+        .expect("the proposal should commit");
     assert!(
         matches!(
             duplicate.outcome,
@@ -158,7 +166,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
 async fn the_others_continue_without_their_leader() {
     let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    cluster.cut(leader);
+    cluster.isolate(leader);
     let rest: Vec<_> = members
         .iter()
         .filter(|member| member.id != leader)
@@ -171,7 +179,7 @@ async fn the_others_continue_without_their_leader() {
     let isolated = &members
         .iter()
         .find(|member| member.id == leader)
-        .expect("the node is a member");
+        .expect("the member should exist");
     let refused = isolated.propose(create_group("alone")).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(isolated.consensus().read_barrier().await.is_err());
@@ -179,7 +187,7 @@ async fn the_others_continue_without_their_leader() {
         !isolated.consensus().status().quorum
     })
     .await;
-    cluster.heal(leader);
+    cluster.reconnect(leader);
     eventually("the node catches up", || {
         isolated.consensus().view().fleet.group("after-1").is_some()
     })
@@ -200,12 +208,12 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
     let follower = members
         .iter()
         .find(|member| member.id != leader)
-        .expect("the node is a member");
+        .expect("the member should exist");
     follower
         .consensus()
         .step(MemberStep::Lead(None))
         .await
-        .expect("handed over");
+        .expect("leadership should be transferred");
     eventually("another node leads", || {
         follower
             .consensus()
@@ -229,7 +237,7 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
         .consensus()
         .step(MemberStep::Remove(leader))
         .await
-        .expect("removed");
+        .expect("the removal should succeed");
     eventually("the old leader is no longer a member", || {
         let status = follower.consensus().status();
         !status.voters.contains(&leader) && !status.learners.contains(&leader)
@@ -246,17 +254,17 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
     let lagging = members
         .iter()
         .find(|member| member.id != leader)
-        .expect("the node is a member");
+        .expect("the member should exist");
     let writer = members
         .iter()
         .find(|member| member.id == leader)
-        .expect("the node is a member");
-    cluster.cut(lagging.id);
+        .expect("the member should exist");
+    cluster.isolate(lagging.id);
     for priority in 0..1_500 {
         let changed = writer
             .propose(set_priority(priority))
             .await
-            .expect("committed");
+            .expect("the proposal should commit");
         assert!(
             matches!(changed.outcome, Outcome::Group { .. }),
             "{changed:?}"
@@ -268,13 +276,13 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
         writer.consensus().status().purged_index > last_index
     })
     .await;
-    cluster.heal(lagging.id);
+    cluster.reconnect(lagging.id);
     eventually("the node has everything", || {
         lagging.consensus().view().fleet.group("last").is_some()
     })
     .await;
     assert!(
-        lagging.replaced() > 0,
+        lagging.snapshots_installed() > 0,
         "the node received single entries instead of a snapshot"
     );
     put_group(lagging, "after").await;
@@ -287,7 +295,7 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
         let registered = member
             .propose(register_node(member.id.0))
             .await
-            .expect("committed");
+            .expect("the proposal should commit");
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
     let live = |id: u64| {
@@ -329,28 +337,28 @@ async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
 /// Transfers leadership to `id` and returns the state on which its decisions are based.
 async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
     transfer_leadership(member, id).await;
-    let mut leader_status = None;
+    let mut basis = None;
     eventually("the member leads", || {
-        leader_status = member.observe().1;
-        leader_status.is_some()
+        basis = member.observe().1;
+        basis.is_some()
     })
     .await;
-    leader_status.expect("a leader was found")
+    basis.expect("there should be a leader")
 }
 
 /// Takes a membership step, and retries if an election interferes. Returns the state on which the step was based.
 async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
     let result = async {
         loop {
-            let leader_status = make_leader(member, id).await;
-            let result = member.step_if(step.clone(), leader_status.clone()).await;
+            let basis = make_leader(member, id).await;
+            let result = member.step_if(step.clone(), basis.clone()).await;
             if result.is_ok() {
-                return leader_status;
+                return basis;
             }
         }
     };
     let result = tokio::time::timeout(DEADLINE, result).await;
-    result.expect("the step is taken in time")
+    result.expect("the step should succeed in time")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -359,38 +367,41 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     let first = Some(leader_of(&members[0]).await);
     let consensus_of = |id: Option<NodeId>| {
         let member = members.iter().find(|member| Some(member.id) == id);
-        member.expect("the node is a member").consensus()
+        member.expect("the member should exist").consensus()
     };
     let leader = consensus_of(first);
     let mut others = members.iter().filter(|member| Some(member.id) != first);
     let (next, demoted) = (
-        others.next().expect("the node is a member"),
-        others.next().expect("the node is a member"),
+        others.next().expect("the member should exist"),
+        others.next().expect("the member should exist"),
     );
     assert!(
         next.consensus().observe().1.is_none(),
-        "a former leader decides nothing"
+        "a follower should have no basis for membership changes"
     );
-    let all_vote = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
-    let two_vote = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
-    let leader_status = take_step(leader, first, two_vote).await;
+    let three_voters = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
+    let two_voters = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
+    let basis = take_step(leader, first, two_voters).await;
     // the decision was made while there were three voters
-    let stale = leader.step_if(all_vote(), leader_status).await;
+    let stale = leader.step_if(three_voters(), basis).await;
     assert!(
         matches!(stale, Err(ProposeError::Unavailable(_))),
         "{stale:?}"
     );
 
-    let leader_status = make_leader(leader, first).await;
+    let basis = make_leader(leader, first).await;
     for to in [Some(next.id), first] {
         transfer_leadership(leader, to).await;
         // the membership is current but the leadership has ended, even if the node leads again
-        let stale = leader.step_if(all_vote(), leader_status.clone()).await;
+        let stale = leader.step_if(three_voters(), basis.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
-    leader.read_barrier().await.expect("a leader answers");
+    leader
+        .read_barrier()
+        .await
+        .expect("the leader should respond");
     assert!(!leader.status().voters.contains(&demoted.id));
-    take_step(leader, first, all_vote()).await;
+    take_step(leader, first, three_voters()).await;
     eventually("the learner votes", || {
         demoted.consensus().status().voters.contains(&demoted.id)
     })
@@ -404,17 +415,23 @@ async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
     let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     let leading = members.iter().find(|member| member.id == leader);
-    let leading = leading.expect("a member leads");
-    let note = leading.consensus().clock_note(false, 0);
-    leading.propose(note).await.expect("committed");
-    leading.set_ahead(FORTY_DAYS_MS);
+    let leading = leading.expect("the leader should be a member");
+    let note = leading.consensus().clock_proposal(false, 0);
+    leading
+        .propose(note)
+        .await
+        .expect("the proposal should commit");
+    leading.set_clock_ahead(FORTY_DAYS_MS);
     let clocks = leading.consensus().clocks().await;
     assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
     assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
     let note = leading
         .consensus()
-        .clock_note(true, -FORTY_DAYS_MS.cast_signed());
-    leading.propose(note).await.expect("committed");
+        .clock_proposal(true, -FORTY_DAYS_MS.cast_signed());
+    leading
+        .propose(note)
+        .await
+        .expect("the proposal should commit");
     let fleet = leading.consensus().view().fleet.clone();
     assert!(
         fleet.downtime().total_ms < FORTY_DAYS_MS / 40,
@@ -423,7 +440,8 @@ async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
     );
 }
 
-/// While a rebuilding founder has received only the first entries, its log names it as the only voter.
+/// The node that created a cluster is the only voter in the first log entries. While it rebuilds its lost state and has
+/// only those entries, it must not elect itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
     let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));
@@ -441,7 +459,10 @@ async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() 
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(node.consensus().status().term, term);
     node.consensus().allow_elections();
-    eventually("an election", || node.consensus().status().term > term).await;
+    eventually("an election starts", || {
+        node.consensus().status().term > term
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -456,5 +477,8 @@ async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat
         parts: 1,
         bytes: vec![7; 250_000].into(),
     });
-    members[0].propose(large).await.expect("committed");
+    members[0]
+        .propose(large)
+        .await
+        .expect("the proposal should commit");
 }

@@ -1,5 +1,5 @@
-//! The log of one node from its first start: it stays within its limits while it grows, and a restart continues from
-//! the remaining entries.
+//! Tests that the Raft log of a single node is purged to stay within its limits, and that the node can restart from the
+//! remaining entries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,8 +45,9 @@ impl Clock for SteppingClock {
 
 async fn start(kv: &CrashKv, log: LogLimits) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
+        .expect("the row store should start");
     let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, log);
     let started = Consensus::start(
         config,
@@ -56,11 +57,11 @@ async fn start(kv: &CrashKv, log: LogLimits) -> Consensus {
         Arc::new(IgnoreEffects),
         Arc::new(IgnoreEffects),
     );
-    started.await.expect("starts")
+    started.await.expect("startup should succeed")
 }
 
-fn group(n: usize, text: usize) -> Proposal {
-    let source = format!("env=\"{}\"", "x".repeat(text));
+fn put_group(n: usize, selector_bytes: usize) -> Proposal {
+    let source = format!("env=\"{}\"", "x".repeat(selector_bytes));
     let mut selector = Selector::everyone();
     selector.source = source.into();
     Proposal::PutGroup(PutGroup {
@@ -80,12 +81,12 @@ async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
         idempotency: None,
     };
     let committed = consensus.propose(origin, proposal).await;
-    committed.expect("the node leads").outcome
+    committed.expect("the node should be the leader").outcome
 }
 
 async fn fill(consensus: &Consensus, entries: usize) {
     for first in (0..entries).step_by(50) {
-        let proposals = (first..first + 50).map(|n| propose(consensus, group(n, 10)));
+        let proposals = (first..first + 50).map(|n| propose(consensus, put_group(n, 10)));
         for outcome in futures_util::future::join_all(proposals).await {
             assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
         }
@@ -124,7 +125,7 @@ async fn check_growth_and_restart() {
     let view = consensus.view();
     // no shutdown: the process ends and unflushed data is lost
     let restarted = start(&kv.after_crash(0), limits).await;
-    let outcome = propose(&restarted, group(3, 10)).await;
+    let outcome = propose(&restarted, put_group(3, 10)).await;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
     assert!(restarted.status().purged_index <= status.purged_index);
     let (before, after) = (
@@ -142,10 +143,10 @@ async fn check_growth_and_restart() {
 
 async fn check_oversized_entry() {
     let consensus = start(&CrashKv::default(), LogLimits::default()).await;
-    let outcome = propose(&consensus, group(1, 2_000_000)).await;
+    let outcome = propose(&consensus, put_group(1, 2_000_000)).await;
     let expected = Outcome::Rejected(Rejection::TooLarge("entry".into()));
     assert_eq!(outcome, expected);
-    let outcome = propose(&consensus, group(1, 10)).await;
+    let outcome = propose(&consensus, put_group(1, 10)).await;
     assert!(
         matches!(outcome, Outcome::Group { .. }),
         "the log still accepts entries: {outcome:?}"
@@ -157,7 +158,7 @@ fn block_on(future: impl Future<Output = ()>) {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime")
+        .expect("the runtime should start")
         .block_on(Runtime::scope(7, future));
 }
 

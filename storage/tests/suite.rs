@@ -1,4 +1,5 @@
-//! Runs openraft's storage test suite on the log, the rows and the state machine, with sled and with the crash model.
+//! Runs openraft's storage test suite on the log, the rows and the state machine, once on sled and once on the
+//! in-memory store that simulates crashes.
 
 use std::io;
 use std::sync::Arc;
@@ -32,9 +33,9 @@ impl StoreBuilder<TypeConfig, Log, StateMachine, tempfile::TempDir> for OnSled {
     async fn build(
         &self,
     ) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
-        let dir = tempfile::tempdir().expect("a directory");
-        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("a fresh store opens");
-        let (log, machine) = open(Arc::new(kv)).expect("an empty store loads");
+        let dir = tempfile::tempdir().expect("a temp dir should be created");
+        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("a new store should open");
+        let (log, machine) = open(Arc::new(kv)).expect("an empty store should load");
         Ok((dir, log, machine))
     }
 }
@@ -43,7 +44,8 @@ struct OnCrashModel;
 
 impl StoreBuilder<TypeConfig, Log, StateMachine, ()> for OnCrashModel {
     async fn build(&self) -> Result<((), Log, StateMachine), StorageError<TypeConfig>> {
-        let (log, machine) = open(Arc::new(CrashKv::default())).expect("an empty store loads");
+        let (log, machine) =
+            open(Arc::new(CrashKv::default())).expect("an empty store should load");
         Ok(((), log, machine))
     }
 }
@@ -53,14 +55,14 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime")
+        .expect("the runtime should start")
         .block_on(Runtime::scope(7, future))
 }
 
 #[test]
 fn sled_passes_the_suite() {
     let before = ampora_storage::barrier::barriers();
-    block_on(Suite::test_all(OnSled)).expect("the suite passes");
+    block_on(Suite::test_all(OnSled)).expect("the suite should pass");
     assert!(
         ampora_storage::barrier::barriers() > before,
         "the barrier is not linked in"
@@ -69,5 +71,5 @@ fn sled_passes_the_suite() {
 
 #[test]
 fn crash_model_passes_the_suite() {
-    block_on(Suite::test_all(OnCrashModel)).expect("the suite passes");
+    block_on(Suite::test_all(OnCrashModel)).expect("the suite should pass");
 }

@@ -1,20 +1,20 @@
-//! Access control on the command line: API tokens, enrollment tokens, and the file with the first admin token.
+//! Tests the commands for API tokens and enrollment tokens, and the file that holds the first admin token.
 
 use std::fs;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{assert_contains, json, line, run};
+use super::{assert_contains, json, run, run_line};
 use crate::support::{Node, eventually, start, start_in};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().expect("a text")
+    value[field].as_str().expect("the field should be a string")
 }
 
-/// Runs a command with this token and returns its exit code.
+/// Runs `agents list` with this token and returns the exit code.
 fn exit_code_with(node: &Node, token: &str) -> Option<i32> {
     run(node, &["agents", "list", "--token", token]).code
 }
@@ -32,16 +32,16 @@ fn a_token_can_be_created_used_and_revoked() {
     );
     let denied = run(&node, &["tokens", "list", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden"]);
-    let list = line(&node, "tokens list -o wide").ok();
+    let list = run_line(&node, "tokens list -o wide").ok();
     assert_contains(&list, &["ci", "viewer", "never", "admin"]);
     assert!(!list.contains("amp_"), "{list}");
     let id = text(&created, "id");
-    let revoked = line(&node, "tokens revoke ci").ok();
+    let revoked = run_line(&node, "tokens revoke ci").ok();
     assert_eq!(revoked, format!("{id} (ci) revoked\n"));
     assert_eq!(exit_code_with(&node, token), Some(1));
-    let again = line(&node, &format!("tokens revoke {id}")).failed(1);
+    let again = run_line(&node, &format!("tokens revoke {id}")).failed(1);
     assert_contains(&again, &["code: token_not_found"]);
-    let bad = line(&node, "tokens create ci --role root").failed(2);
+    let bad = run_line(&node, "tokens create ci --role root").failed(2);
     assert_contains(&bad, &["viewer"]);
 }
 
@@ -53,10 +53,10 @@ fn an_expired_token_is_rejected_and_removed() {
     eventually("the token is rejected", TIMEOUT, || {
         (exit_code_with(&node, token) == Some(1)).then_some(())
     });
-    // any change of tokens starts the removal of expired ones
+    // creating a token triggers the removal of expired tokens
     eventually("the token is removed", TIMEOUT, || {
         json(&node, "tokens create other --role viewer --ttl 1");
-        let list = line(&node, "tokens list -o name").ok();
+        let list = run_line(&node, "tokens list -o name").ok();
         (!list.contains(text(&created, "id"))).then_some(())
     });
 }
@@ -65,7 +65,7 @@ fn an_expired_token_is_rejected_and_removed() {
 fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = start(&["--set", "opamp.auth=token"]);
     let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
-    let created = line(&node, words).ok();
+    let created = run_line(&node, words).ok();
     assert_contains(
         &created,
         &[
@@ -74,41 +74,44 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
             "token    amp_",
         ],
     );
-    let list = line(&node, "enrollment list").ok();
+    let list = run_line(&node, "enrollment list").ok();
     assert_contains(&list, &["edge", "active", "0 of 3", "env=prod,site=b"]);
     assert!(!list.contains("amp_"), "{list}");
-    let id = line(&node, "enrollment list -o name").ok();
+    let id = run_line(&node, "enrollment list -o name").ok();
     let revoke = format!("enrollment revoke {id}");
-    assert_contains(&line(&node, &revoke).ok(), &["revoked"]);
-    assert_eq!(line(&node, "enrollment list -o name").ok(), "");
-    assert_contains(&line(&node, &revoke).failed(1), &["code: token_not_found"]);
+    assert_contains(&run_line(&node, &revoke).ok(), &["revoked"]);
+    assert_eq!(run_line(&node, "enrollment list -o name").ok(), "");
     assert_contains(
-        &line(&node, "enrollment create a --label x").failed(2),
+        &run_line(&node, &revoke).failed(1),
+        &["code: token_not_found"],
+    );
+    assert_contains(
+        &run_line(&node, "enrollment create a --label x").failed(2),
         &["KEY=VALUE"],
     );
 }
 
 #[test]
 fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let node = start_in(home.path(), &[]);
     let file = node.data_dir().join("admin.token");
     let first = node.token.clone();
-    let admins = line(&node, "tokens list -o name").ok();
-    let last = line(&node, &format!("tokens revoke {admins}")).failed(1);
+    let admins = run_line(&node, "tokens list -o name").ok();
+    let last = run_line(&node, &format!("tokens revoke {admins}")).failed(1);
     assert_contains(&last, &["code: last_admin_token"]);
-    // if the file is missing, a start creates a new token and revokes the old one
-    fs::remove_file(&file).expect("a file");
+    // if the file is missing at startup, the node creates a new token and revokes the old one
+    fs::remove_file(&file).expect("the file should be removed");
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     let second = node.token.clone();
     assert_ne!(first, second);
     assert_eq!(exit_code_with(&node, &first), Some(1));
     assert_eq!(exit_code_with(&node, &second), Some(0));
-    // if the token was revoked, a start writes a new one to the file, and the old one stays invalid
+    // if the token was revoked, the node writes a new one to the file at startup, and the old one stays invalid
     let other = json(&node, "tokens create boss --role admin");
-    let boss = text(&other, "token").to_owned();
-    let revoked = line(&node, &format!("tokens revoke {admins}"));
+    let boss_token = text(&other, "token").to_owned();
+    let revoked = run_line(&node, &format!("tokens revoke {admins}"));
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
     assert_contains(
         &revoked.err,
@@ -118,7 +121,7 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     assert_ne!(node.token, second);
-    for (token, code) in [(&second, 1), (&node.token, 0), (&boss, 0)] {
+    for (token, code) in [(&second, 1), (&node.token, 0), (&boss_token, 0)] {
         assert_eq!(exit_code_with(&node, token), Some(code));
     }
 }

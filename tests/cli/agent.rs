@@ -9,12 +9,13 @@ use std::{
 use ampora_proto::wire;
 use prost::Message;
 
-/// Capabilities: reports status, health and heartbeats, accepts and reports remote configuration, accepts restarts.
+/// The capabilities of an agent that reports its status and health, accepts and reports remote configuration, and
+/// accepts restarts.
 pub(crate) const CAPABLE: u64 = 0x1 | 0x2 | 0x400 | 0x800 | 0x1000;
-/// Capabilities: only reports its status.
+/// The capabilities of an agent that only reports its status.
 pub(crate) const STATUS_ONLY: u64 = 0x1;
 
-/// An agent.
+/// A simulated agent.
 pub(crate) struct Agent {
     endpoint: SocketAddr,
     uid: [u8; 16],
@@ -23,7 +24,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Connects an agent that has reported its state.
+    /// Creates an agent and sends its first report. `number` determines its instance UID and host name.
     pub(crate) fn connect(endpoint: SocketAddr, number: u8, capabilities: u64) -> Agent {
         let mut agent = Agent {
             endpoint,
@@ -50,7 +51,7 @@ impl Agent {
         uuid::Uuid::from_bytes(self.uid).to_string()
     }
 
-    /// Continues at another address.
+    /// Sends all further messages to `endpoint`.
     pub(crate) fn move_to(&mut self, endpoint: SocketAddr) {
         self.endpoint = endpoint;
     }
@@ -94,25 +95,31 @@ impl Agent {
         message.capabilities = self.capabilities;
         self.sequence += 1;
         let response = post(self.endpoint, &message.encode_to_vec());
-        wire::ServerToAgent::decode(response.as_slice()).expect("a message of the server")
+        wire::ServerToAgent::decode(response.as_slice()).expect("the response should decode")
     }
 }
 
 fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
-    let mut socket = TcpStream::connect(endpoint).expect("an open listener");
+    let mut socket = TcpStream::connect(endpoint).expect("the server should accept");
     let timeout = Some(Duration::from_secs(20));
-    socket.set_read_timeout(timeout).expect("a socket");
+    socket
+        .set_read_timeout(timeout)
+        .expect("the timeout should be set");
     let head = format!(
         "POST /v1/opamp HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
          content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    socket.write_all(head.as_bytes()).expect("a request");
-    socket.write_all(body).expect("a request");
+    socket
+        .write_all(head.as_bytes())
+        .expect("the write should succeed");
+    socket.write_all(body).expect("the write should succeed");
     let mut response = Vec::new();
-    socket.read_to_end(&mut response).expect("an answer");
+    socket
+        .read_to_end(&mut response)
+        .expect("the server should respond");
     let end = response.windows(4).position(|four| four == b"\r\n\r\n");
-    let at = end.expect("a head") + 4;
+    let at = end.expect("the response should have headers") + 4;
     let head = String::from_utf8_lossy(&response[..at]).to_lowercase();
     assert!(head.starts_with("http/1.1 200 "), "{head}");
     assert!(!head.contains("transfer-encoding"), "{head}");

@@ -1,4 +1,4 @@
-//! The audit log on the command line, across restarts, and with a manipulated disk.
+//! Tests the `audit` commands, including after restarts and after the stored records were tampered with.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,29 +11,29 @@ use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;
 use serde_json::Value;
 
-use super::{assert_contains, json, line, run_with};
+use super::{assert_contains, json, run_line, run_with_input};
 use crate::support::{Node, eventually, start, start_in};
 
 /// Makes changes that result in four records: one for a version and three for a group.
 fn make_changes(node: &Node) {
-    run_with(node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
+    run_with_input(node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     for priority in 1..=3 {
         let put = format!("groups put prod --selector env=prod --priority {priority}");
-        line(node, &put).ok();
+        run_line(node, &put).ok();
     }
 }
 
 #[test]
 fn changes_can_be_listed_verified_and_exported() {
     let node = start(&[]);
-    assert_contains(&line(&node, "audit list").ok(), &["no records: "]);
+    assert_contains(&run_line(&node, "audit list").ok(), &["no records: "]);
     assert_contains(
-        &line(&node, "audit verify").ok(),
+        &run_line(&node, "audit verify").ok(),
         &["chain    intact\nrecords  0\n"],
     );
-    assert_eq!(line(&node, "audit export").ok(), "");
+    assert_eq!(run_line(&node, "audit export").ok(), "");
     make_changes(&node);
-    let list = line(&node, "audit list").ok();
+    let list = run_line(&node, "audit list").ok();
     assert_eq!(list.lines().count(), 5, "{list}");
     assert_contains(
         &list,
@@ -42,9 +42,9 @@ fn changes_can_be_listed_verified_and_exported() {
             "admin  version.create  edge@1  bytes 5, ",
         ],
     );
-    let wide = line(&node, "audit list --target prod --limit 1 -o wide").out;
+    let wide = run_line(&node, "audit list --target prod --limit 1 -o wide").out;
     assert_contains(&wide, &["127.0.0.1", "priority 2 -> 3\n"]);
-    let names = |words: &str| line(&node, &format!("audit list {words} -o name")).ok();
+    let names = |words: &str| run_line(&node, &format!("audit list {words} -o name")).ok();
     assert_eq!(names("--action version.create"), "1\n");
     assert_eq!(names("--actor nobody"), "");
     assert_eq!(names("--until 2020-01-01T00:00:00Z"), "");
@@ -53,13 +53,13 @@ fn changes_can_be_listed_verified_and_exported() {
         "4\n3\n2\n"
     );
     assert_contains(
-        &line(&node, "audit list --since today").failed(2),
+        &run_line(&node, "audit list --since today").failed(2),
         &["RFC 3339"],
     );
-    let exported = line(&node, "audit export").ok();
+    let exported = run_line(&node, "audit export").ok();
     let lines: Vec<Value> = exported
         .lines()
-        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .map(|line| serde_json::from_str(line).expect("the text should be JSON"))
         .collect();
     let numbers: Vec<_> = lines.iter().map(|line| line["seq"].as_u64()).collect();
     assert_eq!(numbers, [Some(4), Some(3), Some(2), Some(1)]);
@@ -73,69 +73,74 @@ fn changes_can_be_listed_verified_and_exported() {
 
 #[test]
 fn the_chain_continues_after_a_shutdown_and_a_kill() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let node = start_in(home.path(), &[]);
     make_changes(&node);
-    let before = line(&node, "audit export").ok();
+    let before = run_line(&node, "audit export").ok();
     node.kill();
     let node = start_in(home.path(), &[]);
-    assert_eq!(line(&node, "audit export").ok(), before);
-    line(&node, "groups delete prod").ok();
-    let before = line(&node, "audit export").ok();
+    assert_eq!(run_line(&node, "audit export").ok(), before);
+    run_line(&node, "groups delete prod").ok();
+    let before = run_line(&node, "audit export").ok();
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
-    assert_eq!(line(&node, "audit export").ok(), before);
-    assert_contains(&line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
+    assert_eq!(run_line(&node, "audit export").ok(), before);
+    assert_contains(
+        &run_line(&node, "audit verify").ok(),
+        &["intact\nrecords  5\n"],
+    );
 }
 
-/// Returns the stored key of a record in the first generation, without the part number.
+/// Returns the key of an audit record in the store, without the part number. The four zero bytes select the first
+/// generation of rows.
 fn key(seq: u64) -> Vec<u8> {
     [b"r".to_vec(), vec![0; 4], RowKey::Audit(seq).to_bytes()].concat()
 }
 
 fn open(home: &Path) -> SledKv {
     let path = home.join("data").join("store");
-    SledKv::open(&path, Arc::new(|_| {})).expect("the store of a node that has stopped")
+    SledKv::open(&path, Arc::new(|_| {})).expect("the store should open")
 }
 
 /// Changes a stored record with valid checksums, like an attacker who knows the storage format.
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
     let stored = parts::get(&kv, &key(seq))
-        .expect("read")
-        .expect("it exists");
-    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("a row") else {
+        .expect("the read should succeed")
+        .expect("the value should exist");
+    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("the value should decode")
+    else {
         panic!("no record");
     };
     let mut record = (*record).clone();
     change(&mut record);
     let row =
-        encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("within the size limit");
+        encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("the value should encode");
     let mut ops = Vec::new();
-    parts::put(&kv, &mut ops, &key(seq), &row).expect("fits");
-    kv.batch(ops).expect("the write succeeds");
-    kv.flush().expect("flushed");
+    parts::put(&kv, &mut ops, &key(seq), &row).expect("the value should fit");
+    kv.batch(ops).expect("the batch should succeed");
+    kv.flush().expect("the flush should succeed");
 }
 
 /// Manipulates the store of a stopped node with four records. Returns the errors of `audit verify` and `audit
 /// export`.
 fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let node = start_in(home.path(), &[]);
     make_changes(&node);
     assert!(node.stop().success());
     tamper(home.path());
     // the threads of a closed store release its lock a moment later
     let store =
-        std::fs::File::open(home.path().join("data/store/db")).expect("the store can be opened");
+        std::fs::File::open(home.path().join("data/store/db")).expect("the store should open");
     eventually("the lock of the store", Duration::from_secs(30), || {
         store.try_lock().ok()
     });
     drop(store);
     let node = start_in(home.path(), &[]);
-    let verified = line(&node, "audit verify");
+    let verified = run_line(&node, "audit verify");
     assert_contains(&verified.out, &["chain    broken\n"]);
-    let exported = line(&node, "audit export");
+    let exported = run_line(&node, "audit export");
     assert_eq!(exported.out.lines().count(), 4, "{exported:?}");
     (verified.failed(1), exported.failed(1))
 }
@@ -146,7 +151,9 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
         forge(home, 3, |record| {
             let mut actor = record.actor.as_bytes().to_vec();
             actor[0] ^= 1;
-            record.actor = String::from_utf8(actor).expect("text").into();
+            record.actor = String::from_utf8(actor)
+                .expect("the bytes should be UTF-8")
+                .into();
         });
     });
     assert_contains(
@@ -179,12 +186,15 @@ fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
     let (verified, exported) = errors_after_tampering(|home| {
         let kv = open(home);
         let part = [key(2), vec![0; 2]].concat();
-        let mut value = kv.get(&part).expect("read").expect("it exists");
+        let mut value = kv
+            .get(&part)
+            .expect("the read should succeed")
+            .expect("the value should exist");
         let middle = value.len() / 2;
         value[middle] ^= 1;
         kv.batch(vec![Op::Put(part, value)])
-            .expect("the write succeeds");
-        kv.flush().expect("flushed");
+            .expect("the batch should succeed");
+        kv.flush().expect("the flush should succeed");
     });
     assert_contains(&verified, &["broken at record 2: "]);
     assert_contains(&exported, &["record 2 cannot be read"]);
@@ -195,9 +205,9 @@ fn a_removed_record_is_reported_as_missing() {
     let (verified, _) = errors_after_tampering(|home| {
         let kv = open(home);
         let mut ops = Vec::new();
-        parts::remove(&kv, &mut ops, &key(1)).expect("listed");
-        kv.batch(ops).expect("the write succeeds");
-        kv.flush().expect("flushed");
+        parts::remove(&kv, &mut ops, &key(1)).expect("the removal should be prepared");
+        kv.batch(ops).expect("the batch should succeed");
+        kv.flush().expect("the flush should succeed");
     });
     assert_contains(&verified, &["broken at record 1: the record is missing"]);
 }

@@ -1,4 +1,4 @@
-//! Backups of a running node, and new clusters that are restored from them.
+//! Tests saving a backup of a running node, and restoring a new cluster from it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,13 +11,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::agent::{Agent, CAPABLE};
-use super::{CommandResult, assert_contains, json, line, run, run_with};
+use super::{CommandResult, assert_contains, json, run, run_line, run_with_input};
 use crate::support::{Node, ampora, eventually, start, start_in};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The value that a restore adds to fences and epochs.
-const JUMP: u64 = 1 << 32;
+/// A restore adds this to fences and epochs, so that they exceed any that the original cluster issued.
+const FENCE_JUMP: u64 = 1 << 32;
 
 /// The flag with which a server requests the full state of an agent.
 const REPORT_FULL_STATE: u64 = 1;
@@ -32,9 +32,9 @@ fn connect_agent(node: &Node, number: u8) -> Agent {
 }
 
 fn save(node: &Node, file: &Path) -> Value {
-    let file = file.to_str().expect("text");
+    let file = file.to_str().expect("the path should be UTF-8");
     let text = run(node, &["backup", "save", file, "-o", "json"]).ok();
-    serde_json::from_str(&text).expect("JSON")
+    serde_json::from_str(&text).expect("the text should be JSON")
 }
 
 fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
@@ -46,7 +46,7 @@ fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
 /// Restores a backup into the data directory of a node that is later started with `start_in(home)`.
 fn restore(home: &Path, file: &Path) -> Value {
     let words = ["restore", "--data-dir", "data", "-o", "json"];
-    serde_json::from_str(&run_backup(home, &words, file).ok()).expect("JSON")
+    serde_json::from_str(&run_backup(home, &words, file).ok()).expect("the text should be JSON")
 }
 
 /// Returns all files below a directory with their content.
@@ -54,12 +54,12 @@ fn read_all_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(&dir).expect("a directory") {
-            let path = entry.expect("an entry").path();
+        for entry in fs::read_dir(&dir).expect("the directory should be readable") {
+            let path = entry.expect("the entry should be readable").path();
             if path.is_dir() {
                 dirs.push(path);
             } else {
-                let bytes = fs::read(&path).expect("a file");
+                let bytes = fs::read(&path).expect("the file should be readable");
                 all.insert(path, bytes);
             }
         }
@@ -95,6 +95,11 @@ fn stable_agent_fields(node: &Node) -> Vec<Value> {
         .collect()
 }
 
+fn assert_audit_chain_intact(node: &Node) {
+    let output = run_line(node, "audit verify").ok();
+    assert_contains(&output, &["chain    intact\n"]);
+}
+
 /// Acknowledged versions with their content.
 type Acked = Mutex<BTreeMap<String, String>>;
 
@@ -105,10 +110,10 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
         iteration += 1;
         let body = format!("writer: {writer}\nturn: {iteration}\n");
         let name = format!("load-{writer}");
-        let put = run_with(node, &["configs", "put", &name, "-", "-o", "name"], &body).ok();
+        let put = run_with_input(node, &["configs", "put", &name, "-", "-o", "name"], &body).ok();
         acked
             .lock()
-            .expect("unpoisoned")
+            .expect("the lock should not be poisoned")
             .insert(put.trim_end().to_owned(), body);
     }
 }
@@ -145,12 +150,12 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
 }
 
 #[test]
-fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
+fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
-    run_with(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
-    line(&source, "groups put prod --selector env=prod --config edge").ok();
+    run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
+    run_line(&source, "groups put prod --selector env=prod --config edge").ok();
     let mut agents: Vec<Agent> = (1..=3).map(|n| connect_agent(&source, n)).collect();
     let last_fence = agents.iter().map(|agent| fence(&source, agent)).max();
     let (before, saved) = save_under_load(&source, &file);
@@ -188,18 +193,16 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     );
     assert_eq!(stable_agent_fields(&node), agents_before);
     for (version, body) in &before {
-        let raw = line(&node, &format!("configs show {version} --raw")).ok();
+        let raw = run_line(&node, &format!("configs show {version} --raw")).ok();
         assert_eq!(raw, *body, "{version}");
     }
-    assert_eq!(
-        line(&node, "configs show edge@1 --raw").ok(),
-        large_config()
-    );
+    let oldest = run_line(&node, "configs show edge@1 --raw").ok();
+    assert_eq!(oldest, large_config());
     let group = json(&node, "groups show prod");
     assert_eq!(group["settled"], groups_before["settled"]);
-    assert_contains(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
+    assert_audit_chain_intact(&node);
     assert_contains(
-        &line(&node, "audit list --action cluster.restore -o wide").ok(),
+        &run_line(&node, "audit list --action cluster.restore -o wide").ok(),
         &[&lineages[0], cluster["cluster_id"].as_str().expect("text")],
     );
 
@@ -209,36 +212,37 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
         assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
         // the agent gets a response before its session is in the log
         eventually("the session of the agent", TIMEOUT, || {
-            (fence(&node, agent) > last_fence.unwrap_or_default() + JUMP).then_some(())
+            (fence(&node, agent) > last_fence.unwrap_or_default() + FENCE_JUMP).then_some(())
         });
     }
     // the cluster works normally, also after a kill and a restart
-    run_with(&node, &["configs", "put", "edge", "-"], "after: 1\n").ok();
+    run_with_input(&node, &["configs", "put", "edge", "-"], "after: 1\n").ok();
     node.kill();
     let node = start_in(&home, &[]);
-    assert_eq!(line(&node, "configs show edge --raw").ok(), "after: 1\n");
+    let newest = run_line(&node, "configs show edge --raw").ok();
+    assert_eq!(newest, "after: 1\n");
     assert_eq!(stable_agent_fields(&node), agents_before);
-    assert_contains(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
+    assert_audit_chain_intact(&node);
     assert!(node.stop().success());
 }
 
 #[test]
-fn without_its_file_the_previous_admin_token_is_revoked() {
+fn a_restore_without_the_token_file_revokes_the_admin_token() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let created = json(&source, "tokens create watcher --role viewer");
-    let watcher = created["token"].as_str().expect("text");
+    let viewer = created["token"].as_str().expect("text");
     save(&source, &file);
     let token = source.token.clone();
     assert!(source.stop().success());
     restore(home.path(), &file);
     let node = start_in(home.path(), &["--set", "node.id=1"]);
     assert_ne!(node.token, token);
-    line(&node, "status").ok();
+    run_line(&node, "status").ok();
     let refused = run(&node, &["agents", "list", "--token", &token]).failed(1);
     assert_contains(&refused, &["unauthenticated"]);
-    run(&node, &["agents", "list", "--token", watcher]).ok();
+    run(&node, &["agents", "list", "--token", viewer]).ok();
 }
 
 #[test]
@@ -271,7 +275,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
     let words = format!("agents restart {} --no-wait -o json", agent.uid());
-    let accepted: Value = serde_json::from_str(&line(&source, &words).ok()).expect("JSON");
+    let accepted: Value = serde_json::from_str(&run_line(&source, &words).ok()).expect("JSON");
     save(&source, &file);
     assert!(
         agent.poll().command.is_some(),
@@ -306,7 +310,7 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
     agent.leave();
-    eventually("the goodbye", TIMEOUT, || {
+    eventually("the disconnect", TIMEOUT, || {
         let output = json(&source, &format!("agents show {}", agent.uid()));
         (output["state"] == "disconnected").then_some(())
     });
@@ -322,12 +326,12 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
 #[test]
 fn damaged_files_are_rejected_and_nothing_is_written() {
     let home = tempfile::tempdir().expect("a directory");
-    let whole = home.path().join("fleet.backup");
+    let intact = home.path().join("fleet.backup");
     let source = start(&[]);
-    run_with(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
-    save(&source, &whole);
+    run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
+    save(&source, &intact);
     assert!(source.stop().success());
-    let bytes = fs::read(&whole).expect("a file");
+    let bytes = fs::read(&intact).expect("a file");
     let changed = |change: fn(&mut Vec<u8>)| {
         let mut bytes = bytes.clone();
         change(&mut bytes);
@@ -410,7 +414,7 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     assert_eq!(read_all_files(&other).len(), 1);
 }
 
-/// A killed restore leaves such a directory. It must not be mistaken for a complete one.
+/// A restore that is killed leaves the marker file `restoring`. The directory must not be mistaken for a complete one.
 #[test]
 fn an_unfinished_restore_cannot_be_opened() {
     let home = tempfile::tempdir().expect("a directory");
@@ -460,8 +464,8 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let token = ["--token", "amp_nobody"];
     let refused = [&["backup", "save", "other.backup"][..], &token].concat();
     assert_contains(&run(&node, &refused).failed(1), &["unauthenticated"]);
-    let gone = home.path().join("gone/fleet.backup");
-    let refused = run(&node, &["backup", "save", gone.to_str().expect("text")]).failed(1);
+    let missing = home.path().join("gone/fleet.backup");
+    let refused = run(&node, &["backup", "save", missing.to_str().expect("text")]).failed(1);
     assert_contains(&refused, &["cannot write ", "gone/fleet.backup"]);
     let files = read_all_files(home.path());
     assert_eq!(files.keys().collect::<Vec<_>>(), [&file], "no partial file");

@@ -1,13 +1,15 @@
-//! Restarts of many agents: skipped agents, batches, and the stop after failures.
+//! Tests restarting many agents with one command: it skips disconnected agents, works in batches, and stops after
+//! failures.
 
 use std::process::Stdio;
 
 use super::agent::{Agent, CAPABLE};
 use super::fleet::{TIMEOUT, connect_agent};
-use super::{Background, CommandResult, assert_contains, command_for, line};
+use super::{Background, CommandResult, assert_contains, command_for, run_line};
 use crate::support::{Node, eventually, start};
 
-/// Restarts all agents with the command line. Returns its result, and the number of restarts.
+/// Restarts all agents. Each agent is healthy afterwards if `recover` is set. Returns the command's result and the
+/// number of restarts that the agents received.
 fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (CommandResult, usize) {
     let mut command = command_for(node, &["agents", "restart", "--selector", "*", "--yes"]);
     let mut command = Background::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
@@ -21,7 +23,7 @@ fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (CommandResu
                 }
             }
         }
-        command.ended()
+        command.try_wait()
     });
     (command.wait_for_result(), restarts)
 }
@@ -32,7 +34,7 @@ fn a_restart_skips_disconnected_agents_and_runs_in_batches() {
     let mut agents: Vec<_> = (1..=12).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     connect_agent(&node, 13, CAPABLE).leave();
     eventually("the disconnect", TIMEOUT, || {
-        let dry_run = line(&node, "agents restart --selector * --dry-run").ok();
+        let dry_run = run_line(&node, "agents restart --selector * --dry-run").ok();
         dry_run.contains("skipped: 1 not connected").then_some(())
     });
     let (result, restarts) = restart_all(&node, &mut agents, true);

@@ -1,4 +1,4 @@
-//! `ampora apply` and `ampora export`.
+//! Tests `ampora apply` and `ampora export`, which synchronize configurations and groups with a directory of files.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::agent::CAPABLE;
 use super::fleet::{TIMEOUT, connect_agent};
-use super::{CommandResult, assert_contains, json, line, run_with};
+use super::{CommandResult, assert_contains, json, run_line, run_with_input};
 use crate::support::{Node, eventually, start};
 
 const EDGE: (&str, &str) = ("configurations/edge.yaml", "rate: ${ampora:rate}\n");
@@ -22,26 +22,28 @@ variables: {rate: 1.10}
 ",
 );
 
-/// Creates a directory with `edge`, `prod`, and these files in addition or instead.
+/// Creates a directory with the files [`EDGE`], [`PROD`] and `files`. A file in `files` replaces a default file with
+/// the same path.
 fn directory(files: &[(&str, &str)]) -> TempDir {
-    let directory = TempDir::new().expect("a directory");
+    let directory = TempDir::new().expect("a temp dir should be created");
     for (path, text) in [EDGE, PROD].iter().chain(files) {
         let path = directory.path().join(path);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
-        fs::write(path, text).expect("a file");
+        fs::create_dir_all(path.parent().expect("the path should have a parent"))
+            .expect("the directory should be created");
+        fs::write(path, text).expect("the file should be written");
     }
     directory
 }
 
 fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> CommandResult {
-    line(
+    run_line(
         node,
         &format!("apply -f {} {options}", directory.as_ref().display()),
     )
 }
 
 fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
-    line(
+    run_line(
         node,
         &format!("export {} {options}", directory.path().display()),
     )
@@ -92,16 +94,16 @@ fn a_directory_is_applied_once_and_reverted() {
         assert_eq!(reverted.pointer(field), original.pointer(field));
     }
     assert_eq!(apply(&node, &first, "--prune -o name").ok(), "group/lab\n");
-    assert_eq!(line(&node, "groups list -o name").ok(), "prod\n");
+    assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
 }
 
 #[test]
-fn a_broken_file_is_named_and_changes_nothing() {
+fn an_invalid_file_is_reported_and_changes_nothing() {
     let node = start(&[]);
     let (version, group) = ("configurations/z.yaml", "groups/z.yaml");
     let pipeline = "service:\n  pipelines:\n    logs: {receivers: [a], exporters: [b]}\n";
     let large = "#".repeat(1024 * 1024 + 1);
-    for (path, text, words) in [
+    for (path, text, expected) in [
         (version, "a: 1\nb: c: d\n", "z.yaml:2:"),
         (version, pipeline, "z.yaml:3:24: pipeline logs"),
         (version, "a: &a [*a]\n", "z.yaml:1:"),
@@ -138,18 +140,21 @@ fn a_broken_file_is_named_and_changes_nothing() {
         ("groups/z.yamll", PROD.1, "extensions"),
     ] {
         let error = apply(&node, directory(&[(path, text)]), "").failed(1);
-        assert_contains(&error, &[path.trim_end_matches("/a.yaml"), words]);
+        assert_contains(&error, &[path.trim_end_matches("/a.yaml"), expected]);
     }
-    let (linking, other) = (directory(&[]), directory(&[]));
-    std::os::unix::fs::symlink(other.path().join(EDGE.0), linking.path().join(version))
-        .expect("a link");
-    assert_contains(&apply(&node, &linking, "").failed(1), &["leads out"]);
+    let (with_symlink, other) = (directory(&[]), directory(&[]));
+    std::os::unix::fs::symlink(other.path().join(EDGE.0), with_symlink.path().join(version))
+        .expect("the link should be created");
+    assert_contains(&apply(&node, &with_symlink, "").failed(1), &["leads out"]);
     assert_contains(
         &apply(&node, other.path().join("groups"), "--prune").failed(1),
         &["no files"],
     );
     for resource in ["configs", "groups"] {
-        assert_eq!(line(&node, &format!("{resource} list -o name")).ok(), "");
+        assert_eq!(
+            run_line(&node, &format!("{resource} list -o name")).ok(),
+            ""
+        );
     }
     apply(&node, directory(&[(version, pipeline)]), "--allow-errors").ok();
 }
@@ -162,7 +167,10 @@ fn an_export_reproduces_the_directory() {
         ("configurations/parts/team/b.yaml", "password: hunter22\n"),
         ("configurations/sdk.v2.json", "{\"a\": 1}"),
     ];
-    let (source, copy) = (directory(&files), TempDir::new().expect("a directory"));
+    let (source, copy) = (
+        directory(&files),
+        TempDir::new().expect("a temp dir should be created"),
+    );
     apply(&node, &source, "").ok();
     assert_contains(
         &export(&node, &source, "").ok(),
@@ -180,9 +188,9 @@ fn an_export_reproduces_the_directory() {
     }
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
-    run_with(&node, &["configs", "put", "edge", "-"], "a: 2").ok();
-    run_with(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
-    line(&node, "groups put prod --var zone=010").ok();
+    run_with_input(&node, &["configs", "put", "edge", "-"], "a: 2").ok();
+    run_with_input(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
+    run_line(&node, "groups put prod --var zone=010").ok();
     assert_contains(&export(&node, &copy, "").failed(1), &["--force"]);
     assert_contains(
         &export(&node, &copy, "--force").failed(0),
@@ -190,7 +198,7 @@ fn an_export_reproduces_the_directory() {
     );
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
-    run_with(
+    run_with_input(
         &node,
         &["configs", "put", "edge", "-", "--as", "../../out.yaml"],
         "a: 2",
@@ -217,7 +225,10 @@ fn the_commands_of_the_ci_examples_work() {
             .collect();
         assert_eq!(outputs.len(), 2);
     }
-    assert_contains(&line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
+    assert_contains(
+        &run_line(&node, "configs versions edge").ok(),
+        &["GITHUB_SHA"],
+    );
 }
 
 #[test]
@@ -225,11 +236,12 @@ fn links_and_missing_folders_destroy_nothing() {
     let node = start(&[]);
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();
-    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).expect("a link");
+    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b"))
+        .expect("the link should be created");
     assert_contains(&export(&node, &fleet, "--force").failed(1), &["links"]);
     assert!(fleet.path().join("configurations/a/part.yaml").exists());
 
-    fs::remove_dir_all(fleet.path().join("groups")).expect("it can be removed");
+    fs::remove_dir_all(fleet.path().join("groups")).expect("the directory should be removed");
     assert_contains(&apply(&node, &fleet, "--prune").failed(1), &["is missing"]);
-    assert_eq!(line(&node, "groups list -o name").ok(), "prod\n");
+    assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
 }

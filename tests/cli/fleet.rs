@@ -1,11 +1,11 @@
-//! Commands for connected agents: their state, their configuration, and instructions.
+//! Tests the commands that show connected agents, assign configurations to them, and restart them.
 
 use std::{process::Stdio, time::Duration};
 
 use ampora_proto::wire;
 
 use super::agent::{Agent, CAPABLE, STATUS_ONLY};
-use super::{Background, assert_contains, command_for, json, line, run, run_with};
+use super::{Background, assert_contains, command_for, json, run, run_line, run_with_input};
 use crate::support::{Node, eventually, start};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,32 +27,32 @@ fn agents_can_be_listed_and_filtered() {
     let node = start(&[]);
     let first = connect_agent(&node, 1, CAPABLE);
     let second = connect_agent(&node, 2, STATUS_ONLY);
-    let list = line(&node, "agents list").ok();
+    let list = run_line(&node, "agents list").ok();
     assert_eq!(list.lines().count(), 3, "{list}");
     assert_contains(&list, &[&first.uid(), "connected  healthy"]);
     assert_contains(&list, &["host-1\\u{1b}[2J"]);
     assert!(!list.contains('\u{1b}'), "{list}");
-    let names = |words: &str| line(&node, &format!("agents list {words} -o name")).ok();
+    let names = |words: &str| run_line(&node, &format!("agents list {words} -o name")).ok();
     let both = format!("{}\n{}\n", first.uid(), second.uid());
     assert_eq!(names("--selector env=prod"), both);
     assert_eq!(names("-q HOST-2"), format!("{}\n", second.uid()));
     assert_eq!(names("--state disconnected"), "");
-    let none = line(&node, "agents list --group none").failed(1);
+    let none = run_line(&node, "agents list --group none").failed(1);
     assert_contains(&none, &["code: group_not_found"]);
-    let mistyped = line(&node, "agents list --selector prod").ok();
+    let mistyped = run_line(&node, "agents list --selector prod").ok();
     assert_contains(
         &mistyped,
         &["no agents\nhint: `prod` selects agents that have a label named prod"],
     );
     for (selector, hint) in [("env=prod*", "use `=~`"), ("server.address=db", "quote a")] {
         assert_contains(
-            &line(&node, &format!("agents list --selector {selector}")).ok(),
+            &run_line(&node, &format!("agents list --selector {selector}")).ok(),
             &[hint],
         );
     }
-    let one = line(&node, "agents list --limit 1");
-    assert_eq!(one.out.lines().count(), 2, "{one:?}");
-    assert_contains(&one.err, &["there are more"]);
+    let limited = run_line(&node, "agents list --limit 1");
+    assert_eq!(limited.out.lines().count(), 2, "{limited:?}");
+    assert_contains(&limited.err, &["there are more"]);
 }
 
 #[test]
@@ -62,12 +62,12 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
     connect_agent(&node, 2, CAPABLE);
     let uid = first.uid();
     let name = json(&node, &format!("agents show {uid}"))["name"].clone();
-    let name = name.as_str().expect("a name");
+    let name = name.as_str().expect("the field should be a string");
     for text in [name, &uid, &uid.to_uppercase()] {
         let output = run(&node, &["agents", "show", text, "-o", "name"]).ok();
         assert_eq!(output.trim(), uid, "{text}");
     }
-    let unknown = line(&node, "agents restart web-1").failed(1);
+    let unknown = run_line(&node, "agents restart web-1").failed(1);
     assert_contains(
         &unknown,
         &["no agent is named `web-1`", "agents list -q web-1"],
@@ -81,36 +81,36 @@ fn many_agents_are_not_restarted_by_mistake() {
     let node = start(&[]);
     let agents: Vec<_> = (1..=11).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let restart = "agents restart --selector env=prod --no-wait -o name";
-    let refused = line(&node, restart).failed(1);
+    let refused = run_line(&node, restart).failed(1);
     assert_contains(
         &refused,
         &["11 agents would be restarted", "--max-affected 11 or --yes"],
     );
-    let dry_run = line(&node, "agents restart --selector env=prod --dry-run").ok();
+    let dry_run = run_line(&node, "agents restart --selector env=prod --dry-run").ok();
     assert_contains(
         &dry_run,
         &["nothing was done: 11 agents would be restarted\n"],
     );
-    let few = line(&node, &format!("{restart} --max-affected 10")).failed(1);
-    assert_contains(&few, &["code: too_many_affected"]);
-    assert_eq!(line(&node, "dispatch list -o name").ok(), "");
-    line(&node, &format!("{restart} --max-affected 11")).ok();
-    line(&node, &format!("{restart} --yes")).ok();
+    let over_limit = run_line(&node, &format!("{restart} --max-affected 10")).failed(1);
+    assert_contains(&over_limit, &["code: too_many_affected"]);
+    assert_eq!(run_line(&node, "dispatch list -o name").ok(), "");
+    run_line(&node, &format!("{restart} --max-affected 11")).ok();
+    run_line(&node, &format!("{restart} --yes")).ok();
     drop(agents);
 }
 
 #[test]
-fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
+fn an_empty_group_gets_a_hint_about_the_group_that_takes_precedence() {
     let node = start(&[]);
     let _agent = connect_agent(&node, 1, CAPABLE);
-    let none = line(&node, "groups put lab --selector env=lab").ok();
+    let none = run_line(&node, "groups put lab --selector env=lab").ok();
     assert_contains(&none, &["0 agents", "hint: no agent has these labels yet"]);
-    line(&node, "groups put first --selector env=prod").ok();
-    let late = line(&node, "groups put late --selector env=prod").ok();
+    run_line(&node, "groups put first --selector env=prod").ok();
+    let late = run_line(&node, "groups put late --selector env=prod").ok();
     let hint = "hint: 1 agent matches, but group first has it: a higher --priority makes it a member of late\n";
     assert_contains(&late, &[hint]);
-    assert_contains(&line(&node, "groups preview late").ok(), &[hint]);
-    let higher = line(&node, "groups put late --priority 1").ok();
+    assert_contains(&run_line(&node, "groups preview late").ok(), &[hint]);
+    let higher = run_line(&node, "groups put late --priority 1").ok();
     assert_contains(&higher, &["1 agent, "]);
 }
 
@@ -118,13 +118,13 @@ fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
 fn agents_can_be_shown_completely_and_in_parts() {
     let node = start(&[]);
     let uid = connect_agent(&node, 1, CAPABLE).uid();
-    let output = line(&node, &format!("agents show {uid}")).ok();
+    let output = run_line(&node, &format!("agents show {uid}")).ok();
     assert_contains(&output, &["AcceptsRestartCommand", "env=prod"]);
     assert_contains(&output, &["connected by http to node 1"]);
-    let health = line(&node, &format!("agents show {uid} --health")).ok();
+    let health = run_line(&node, &format!("agents show {uid} --health")).ok();
     assert_contains(&health, &["agent healthy"]);
     for part in ["--effective-config", "--components"] {
-        let none = line(&node, &format!("agents show {uid} {part}")).failed(1);
+        let none = run_line(&node, &format!("agents show {uid} {part}")).failed(1);
         assert_contains(&none, &["code: not_reported"]);
     }
 }
@@ -160,7 +160,7 @@ fn a_watched_list_is_printed_again_when_it_changes() {
         (read().matches("no agents\n").count() > 1).then_some(())
     });
     watch.interrupt();
-    let ended = eventually("the end of the watch", TIMEOUT, || watch.ended());
+    let ended = eventually("the end of the watch", TIMEOUT, || watch.try_wait());
     assert_eq!(ended, Some(0));
 }
 
@@ -168,23 +168,23 @@ fn a_watched_list_is_printed_again_when_it_changes() {
 fn a_configuration_reaches_the_agents_of_a_group() {
     let node = start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
-    run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
+    run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put all --selector * --config edge";
-    let dry_run = line(&node, &format!("{put} --dry-run")).ok();
+    let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
     assert_contains(&dry_run, &["1 agent would change", &agent.uid()]);
-    let many = line(&node, &format!("{put} --max-affected 0")).failed(1);
-    assert_contains(&many, &["code: too_many_affected"]);
+    let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
+    assert_contains(&over_limit, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
     assert_contains(
-        &line(&node, preview).ok(),
+        &run_line(&node, preview).ok(),
         &[
             "all would match 1 agent, 1 agent would change",
             &agent.uid(),
         ],
     );
-    let changing = line(&node, &format!("{preview} -o name")).ok();
+    let changing = run_line(&node, &format!("{preview} -o name")).ok();
     assert_eq!(changing.trim(), agent.uid());
-    let created = line(&node, put).ok();
+    let created = run_line(&node, put).ok();
     assert_contains(&created, &["1 agent, 0 confirmed, 1 to change"]);
 
     let hash = eventually("an offer", TIMEOUT, || {
@@ -194,18 +194,18 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     eventually("a confirmation", TIMEOUT, || {
         (json(&node, "groups show all")["confirmed"] == 1).then_some(())
     });
-    let list = line(&node, "agents list -o wide").ok();
+    let list = run_line(&node, "agents list -o wide").ok();
     assert_contains(&list, &["applied", "edge@1"]);
     eventually("a settled version", TIMEOUT, || {
         (json(&node, "groups show all")["settled"]["version"] == 1).then_some(())
     });
 
-    run_with(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
-    line(&node, "groups put all --config edge").ok();
-    let back = line(&node, "groups revert all --dry-run").ok();
-    assert_contains(&back, &["nothing was changed"]);
-    let back = line(&node, "groups revert all").ok();
-    assert_contains(&back, &["all changed: *\nconfiguration  edge@1\n"]);
+    run_with_input(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
+    run_line(&node, "groups put all --config edge").ok();
+    let reverted = run_line(&node, "groups revert all --dry-run").ok();
+    assert_contains(&reverted, &["nothing was changed"]);
+    let reverted = run_line(&node, "groups revert all").ok();
+    assert_contains(&reverted, &["all changed: *\nconfiguration  edge@1\n"]);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
         assert_eq!(command.r#type, i32::from(wire::CommandType::Restart));
         Some(())
     });
-    assert_eq!(restart.ended(), None, "the command waits for the result");
+    assert_eq!(restart.try_wait(), None, "the command waits for the result");
     agent.report_health(false);
     agent.report_health(true);
     let printed = restart.wait_for_result().ok();
@@ -245,12 +245,12 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
 #[test]
 fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
     let node = start(&[]);
-    let mute = connect_agent(&node, 1, STATUS_ONLY);
-    let refused = line(&node, &format!("agents restart {}", mute.uid())).failed(1);
+    let incapable = connect_agent(&node, 1, STATUS_ONLY);
+    let refused = run_line(&node, &format!("agents restart {}", incapable.uid())).failed(1);
     assert_contains(&refused, &["code: lacks_capability"]);
-    let skipped = line(&node, "agents restart --selector env=prod").failed(1);
+    let skipped = run_line(&node, "agents restart --selector env=prod").failed(1);
     assert_contains(&skipped, &["reached no agent: 1 without the capability"]);
-    let selected = line(&node, "agents restart -l env=prod --include-offline");
+    let selected = run_line(&node, "agents restart -l env=prod --include-offline");
     assert_contains(&selected.out, &["lacks_capability"]);
     assert_contains(&selected.failed(1), &["1 of 1 delivery did not succeed"]);
 }
@@ -260,12 +260,12 @@ fn a_queued_delivery_can_be_cancelled_and_expires() {
     let node = start(&[]);
     let agent = connect_agent(&node, 1, CAPABLE);
     let restart = format!("agents restart {}", agent.uid());
-    let id = line(&node, &format!("{restart} --no-wait -o name")).ok();
+    let id = run_line(&node, &format!("{restart} --no-wait -o name")).ok();
     let output = json(&node, &format!("dispatch show {id}"));
     assert_eq!(output["counts"]["queued"], 1, "{output}");
-    let cancelled = line(&node, &format!("dispatch cancel {id}")).ok();
+    let cancelled = run_line(&node, &format!("dispatch cancel {id}")).ok();
     assert_contains(&cancelled, &["deliveries  1 cancelled\n"]);
-    let expired = line(&node, &format!("{restart} --expires-in 1"));
+    let expired = run_line(&node, &format!("{restart} --expires-in 1"));
     assert_contains(&expired.out, &["deliveries  1 expired\n"]);
     assert_contains(&expired.failed(1), &["did not succeed"]);
 }

@@ -2,14 +2,14 @@
 
 mod access;
 mod agent;
-mod answers;
 mod audit;
 mod backup;
-mod bounds;
 mod bulk;
 mod directory;
 mod fleet;
-mod reach;
+mod housekeeping;
+mod node_discovery;
+mod resources;
 
 use std::{
     io::Write,
@@ -35,11 +35,11 @@ struct CommandResult {
 impl CommandResult {
     /// Runs a command until it ends.
     fn run(mut command: Command) -> CommandResult {
-        CommandResult::of(command.output().expect("the binary runs"))
+        CommandResult::from_output(command.output().expect("the binary should run"))
     }
 
-    fn of(output: Output) -> CommandResult {
-        let text = |bytes| String::from_utf8(bytes).expect("text");
+    fn from_output(output: Output) -> CommandResult {
+        let text = |bytes| String::from_utf8(bytes).expect("the bytes should be UTF-8");
         CommandResult {
             code: output.status.code(),
             out: text(output.stdout),
@@ -47,7 +47,7 @@ impl CommandResult {
         }
     }
 
-    /// Returns the output of a command that must succeed without error output.
+    /// Asserts that the command succeeded and wrote nothing to standard error. Returns its standard output.
     fn ok(self) -> String {
         assert_eq!(
             (self.code, self.err.as_str()),
@@ -58,42 +58,46 @@ impl CommandResult {
         self.out
     }
 
-    /// Returns the error output of a command that must end with this code.
+    /// Asserts that the command exited with `code`. Returns its standard error.
     fn failed(self, code: i32) -> String {
         assert_eq!(self.code, Some(code), "{}{}", self.out, self.err);
         self.err
     }
 }
 
-/// A command that runs in the background. Dropping it kills it, so that a failed test leaves no process behind.
+/// A command that runs in the background. The process is killed on drop, so that a failed test leaves no process
+/// behind.
 struct Background(Option<Child>);
 
 impl Background {
     /// Starts the command.
     fn start(command: &mut Command) -> Background {
-        Background(Some(command.spawn().expect("the binary runs")))
+        Background(Some(command.spawn().expect("the binary should run")))
     }
 
     fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("the result was not taken yet")
+        self.0.as_mut().expect("the child should still be present")
     }
 
     /// Returns the exit code if the command has ended.
-    fn ended(&mut self) -> Option<Option<i32>> {
-        let status = self.child().try_wait().expect("a child")?;
+    fn try_wait(&mut self) -> Option<Option<i32>> {
+        let status = self
+            .child()
+            .try_wait()
+            .expect("the status should be available")?;
         Some(status.code())
     }
 
     /// Sends the same signal as Ctrl-C.
     fn interrupt(&mut self) {
-        let pid = i32::try_from(self.child().id()).expect("a process id");
-        kill(Pid::from_raw(pid), Signal::SIGINT).expect("a process that takes signals");
+        let pid = i32::try_from(self.child().id()).expect("the process ID should fit");
+        kill(Pid::from_raw(pid), Signal::SIGINT).expect("the signal should be sent");
     }
 
     /// Waits until the command has ended and returns its result.
     fn wait_for_result(mut self) -> CommandResult {
-        let child = self.0.take().expect("the result was not taken yet");
-        CommandResult::of(child.wait_with_output().expect("the command ends"))
+        let child = self.0.take().expect("the child should still be present");
+        CommandResult::from_output(child.wait_with_output().expect("the command should exit"))
     }
 }
 
@@ -122,26 +126,28 @@ fn run(node: &Node, words: &[&str]) -> CommandResult {
 }
 
 /// Like [`run`], but splits a command line at whitespace.
-fn line(node: &Node, words: &str) -> CommandResult {
+fn run_line(node: &Node, words: &str) -> CommandResult {
     run(node, &words.split_whitespace().collect::<Vec<_>>())
 }
 
 /// Like [`run`], with text on standard input.
-fn run_with(node: &Node, words: &[&str], input: &str) -> CommandResult {
+fn run_with_input(node: &Node, words: &[&str], input: &str) -> CommandResult {
     let mut command = command_for(node, words);
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the binary runs");
-    let mut stdin = child.stdin.take().expect("standard input");
-    stdin.write_all(input.as_bytes()).expect("a reader");
+    let mut child = command.spawn().expect("the binary should run");
+    let mut stdin = child.stdin.take().expect("stdin should be piped");
+    stdin
+        .write_all(input.as_bytes())
+        .expect("the write should succeed");
     drop(stdin);
-    CommandResult::of(child.wait_with_output().expect("the command ends"))
+    CommandResult::from_output(child.wait_with_output().expect("the command should exit"))
 }
 
-/// Returns the JSON output of a command.
+/// Runs a command with `-o json`, asserts that it succeeds, and returns the parsed output.
 fn json(node: &Node, words: &str) -> Value {
-    let text = line(node, &format!("{words} -o json")).ok();
-    serde_json::from_str(&text).expect("JSON")
+    let text = run_line(node, &format!("{words} -o json")).ok();
+    serde_json::from_str(&text).expect("the text should be JSON")
 }
 
 /// Checks that a text contains all of these parts.

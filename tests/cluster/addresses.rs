@@ -12,7 +12,7 @@ fn listen_at_new_address(slot: u64) -> String {
 /// Starts stopped nodes in another subnet, with the new address of node 1 as `cluster.join`.
 fn move_nodes(cluster: &mut Cluster, subnet: u8, slots: &[u64]) {
     let free = TcpListener::bind(format!("127.0.{subnet}.1:0")).and_then(|free| free.local_addr());
-    let first = free.expect("a free port");
+    let first = free.expect("a port should be free");
     let join = format!("cluster.join={first}");
     for &slot in slots {
         let port = if slot == 1 { first.port() } else { 0 };
@@ -50,7 +50,7 @@ fn three_nodes_with_new_addresses_find_each_other_by_one_configured_address() {
     cluster.wait_for_three_voters(1);
     cluster.put_group(2, "after");
 
-    // Node 3 is down while the others move again. The leader can reach node 3, which knows only their old addresses.
+    // Node 3 is down while the others move again. It has only their old addresses, but the leader can reach it.
     for slot in [1, 2, 3] {
         cluster.kill(slot);
     }

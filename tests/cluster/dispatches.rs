@@ -1,4 +1,5 @@
-//! An accepted dispatch reaches the agent exactly once, even if the node that accepted it crashes immediately.
+//! Tests that a dispatch (an instruction to an agent, such as a restart) arrives exactly once, even if the leader
+//! crashes right after accepting it.
 
 use serde_json::json;
 
@@ -6,13 +7,14 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// The leader accepts a restart and crashes. The owner of the agent still delivers the restart once.
+/// The leader accepts a restart and crashes. The agent's owner, the node that it is connected to, still delivers the
+/// restart once.
 #[test]
 fn a_restart_survives_the_leader_that_accepted_it() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
     let owner = cluster.other_node(leader);
-    let mut agent = Agent::connected("told", cluster.node(owner).opamp_addr);
+    let mut agent = Agent::connected("restarted", cluster.node(owner).opamp_addr);
     agent.hello();
     let path = format!("/agents/{}", agent.uid);
     cluster.until(owner, &path, "the agent is served", |view| {
@@ -33,7 +35,9 @@ fn a_restart_survives_the_leader_that_accepted_it() {
     // the agent connects again, as after a restart
     agent.connect(cluster.node(owner).opamp_addr);
     agent.hello();
-    let id = accepted["id"].as_str().expect("an id");
+    let id = accepted["id"]
+        .as_str()
+        .expect("the field should be a string");
     let dispatch = format!("/dispatches/{id}");
     cluster.until_within(
         2 * TIMEOUT,

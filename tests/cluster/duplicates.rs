@@ -1,4 +1,5 @@
-//! Two agents that use the same instance UID at different nodes are distinguished.
+//! Tests that the cluster detects two agents that connect to different nodes with the same instance UID, and assigns
+//! one of them a new UID.
 
 use serde_json::Value;
 
@@ -30,7 +31,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     let mut second = Agent::connected("second", cluster.node(2).opamp_addr);
     second.uid = uid;
     second.hello();
-    // two changes of the connection within a minute distinguish two agents from one that reconnects
+    // if a UID switches connections twice within a minute, the server concludes that two agents share it
     eventually("the agents are distinguished", TIMEOUT, || {
         for agent in [&mut first, &mut second] {
             agent.send_heartbeat();

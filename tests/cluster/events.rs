@@ -1,4 +1,5 @@
-//! Lists and events of real nodes: every node shows the same, and a stream continues on another node.
+//! Tests agent lists and the event stream on real nodes: all nodes return the same state, and a client can resume its
+//! stream on another node.
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::io::{BufRead, BufReader, Write};
@@ -70,7 +71,7 @@ impl Events {
         while !missing.is_empty() {
             for event in self
                 .batch(&format!("{missing:?}"))
-                .expect("the stream is open")
+                .expect("the batch should succeed")
             {
                 assert_ne!(event["kind"], "resync", "{event}");
                 missing.retain(|(kind, fields)| {
@@ -91,7 +92,7 @@ impl Events {
             assert!(comments < 2 * COMMENTS_MAX, "still waiting for {text}");
             line.contains(text)
         });
-        found.expect("the stream is open")
+        found.expect("the stream should be open")
     }
 
     fn expect_end(mut self) {
@@ -99,8 +100,8 @@ impl Events {
     }
 }
 
-/// Creates a viewer token that these nodes know. Returns its secret and its path.
-fn viewer(cluster: &Cluster, slots: &[u64]) -> (String, String) {
+/// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its API path.
+fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
     let (_, token) = cluster.change(
         1,
         Method::POST,
@@ -112,7 +113,7 @@ fn viewer(cluster: &Cluster, slots: &[u64]) -> (String, String) {
             list.to_string().contains("watcher").then_some(())
         });
     }
-    let field = |name: &str| token[name].as_str().expect("a new token");
+    let field = |name: &str| token[name].as_str().expect("the field should be a string");
     (
         field("token").to_owned(),
         format!("/tokens/{}", field("id")),
@@ -123,7 +124,7 @@ fn viewer(cluster: &Cluster, slots: &[u64]) -> (String, String) {
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     // With short batches, a node often publishes the new leader before it applies an entry of the new term.
     let mut cluster = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
-    let (token, token_path) = viewer(&cluster, &[1, 2, 3]);
+    let (token, token_path) = create_viewer_token(&cluster, &[1, 2, 3]);
     let leader = cluster.leader(1);
     let other = cluster.other_node(leader);
     let mut events = Events::open(cluster.node(leader), &token, "", "");
@@ -133,7 +134,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     events.expect(&[("agent.connected", row.clone())]);
 
     // On a busy machine, another node may have become the leader meanwhile.
-    let known_term = events
+    let last_seen_term = events
         .last_id
         .rsplit('-')
         .next()
@@ -149,7 +150,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
         ("agent.disconnected", row),
         ("node.changed", json!({"id": leader, "live": false})),
     ];
-    if cluster.get(other, "/cluster")["term"] != known_term {
+    if cluster.get(other, "/cluster")["term"] != last_seen_term {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);
@@ -172,7 +173,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
 }
 
 #[test]
-fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
+fn every_node_reports_when_heartbeats_stop_and_resume() {
     let cluster = Cluster::three_with(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
     let mut agent = Agent::connected("quiet", cluster.node(2).opamp_addr);
     agent.hello();
@@ -202,7 +203,7 @@ fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
 #[test]
 fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     let mut cluster = Cluster::of_one();
-    let (token, _) = viewer(&cluster, &[1]);
+    let (token, _) = create_viewer_token(&cluster, &[1]);
     let mut events = Events::open(cluster.node(1), &token, "group.*", "");
     drop(Events::open(cluster.node(1), &token, "", ""));
     cluster.put_group(1, "first");
@@ -223,7 +224,8 @@ fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     let batch = Events::open(cluster.node(1), &token, "group.*", &last_id)
         .batch("any event")
         .unwrap();
-    // The node has the change as an event only if it was still replaying its log when it began to publish.
+    // The node sends the missed change only if it was still replaying its log when it began to publish events.
+    // Otherwise it reports that the event ID has expired.
     assert!(
         batch[0]["object"]["reason"] == "expired" || batch[0]["object"]["name"] == "second",
         "{batch:?}"

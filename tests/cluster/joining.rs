@@ -18,7 +18,7 @@ use crate::support::eventually;
 /// The log keeps about this number of entries. It is purged in steps of 512.
 const SETTINGS: [&str; 1] = ["cluster.log_max_entries=1000"];
 
-/// Number of clients that make changes one after another.
+/// Number of concurrent clients. Each sends one change at a time.
 const WRITERS: u64 = 4;
 /// Number of groups that each client changes in turn.
 const GROUPS: u64 = 8;
@@ -27,33 +27,38 @@ const WRITES: u64 = 2_000;
 
 const AGENTS: usize = 200;
 
-/// Continuous changes by operators.
+/// State that the test shares with the clients that continuously change groups.
 #[derive(Default)]
-struct Writes {
+struct WriteLoad {
     stop: AtomicBool,
     done: AtomicU64,
 }
 
-impl Writes {
-    /// Changes groups until the test is over. Every change must succeed, except during the election of a new leader.
-    /// The change is then repeated.
+impl WriteLoad {
+    /// Changes groups until `stop` is set. A change may fail only during a leader election, and is then retried.
     fn write(&self, url: &str, token: &str, writer: u64) {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = { runtime }.enable_all().build().expect("a runtime");
+        let runtime = { runtime }
+            .enable_all()
+            .build()
+            .expect("the runtime should start");
         let client = reqwest::Client::builder().no_proxy().build();
-        let client = client.expect("a client");
+        let client = client.expect("the client should build");
         let send_request = |request: reqwest::RequestBuilder| {
             let request = request.bearer_auth(token);
             runtime.block_on(async {
-                let response = request.send().await.expect("an answer");
-                (response.status(), response.text().await.expect("a body"))
+                let response = request.send().await.expect("the server should respond");
+                (
+                    response.status(),
+                    response.text().await.expect("the body should be readable"),
+                )
             })
         };
         let term = || {
             let (status, text) = send_request(client.get(format!("{url}/api/v1/cluster")));
             assert!(status.is_success(), "{status} {text}");
-            let view: Value = serde_json::from_str(&text).expect("JSON");
-            view["term"].as_u64().expect("a number")
+            let view: Value = serde_json::from_str(&text).expect("the text should be JSON");
+            view["term"].as_u64().expect("the field should be a number")
         };
         let (mut number, mut known_term, mut refused) = (0, term(), None);
         while !self.stop.load(Ordering::Relaxed) {
@@ -83,7 +88,11 @@ impl Writes {
 /// Starts simulated agents at one node.
 fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     let plan = SimulationPlan {
-        urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("a URL")],
+        urls: vec![
+            format!("ws://{opamp}/v1/opamp")
+                .parse()
+                .expect("the URL should be valid"),
+        ],
         agents: AGENTS,
         per_socket: 10,
         profile: Profile::Chatty,
@@ -96,14 +105,16 @@ fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFlee
         seed: 1,
     };
     runtime.block_on(async {
-        let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
-        let silent: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &silent).await;
-        crowd
+        let mut simulation = SimulatedFleet::start(plan)
+            .await
+            .expect("the address should be valid");
+        let ignore_progress: ProgressCallback = Box::new(|_| {});
+        simulation.run(None, &ignore_progress).await;
+        simulation
     })
 }
 
-/// Checks that no agent was disturbed.
+/// Checks that no agent lost its connection, was rejected or was assigned a new UID.
 fn assert_undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,
@@ -116,7 +127,7 @@ fn assert_undisturbed(summary: &SimulationSummary) {
 }
 
 /// Waits until the clients have made this number of additional changes.
-fn wait_for_more_writes(writes: &Writes, count: u64) {
+fn wait_for_more_writes(writes: &WriteLoad, count: u64) {
     let goal = writes.done.load(Ordering::Relaxed) + count;
     let what = "more writes";
     eventually(what, 4 * TIMEOUT, || {
@@ -128,9 +139,9 @@ fn wait_for_more_writes(writes: &Writes, count: u64) {
 #[test]
 fn nodes_join_by_a_snapshot_while_clients_are_active() {
     let mut cluster = Cluster::one_with(&SETTINGS);
-    let runtime = Runtime::new().expect("a runtime");
-    let crowd = start_agents(&runtime, cluster.node(1).opamp_addr);
-    let writes = Writes::default();
+    let runtime = Runtime::new().expect("the runtime should start");
+    let simulation = start_agents(&runtime, cluster.node(1).opamp_addr);
+    let writes = WriteLoad::default();
     let (url, token) = (
         cluster.node(1).admin_url.clone(),
         cluster.node(1).token.clone(),
@@ -148,7 +159,7 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
         wait_for_more_writes(&writes, WRITES / 10);
         drop(guard);
         for writer in writers {
-            writer.join().expect("every write was made");
+            writer.join().expect("every write should succeed");
         }
     });
     for slot in [2, 3] {
@@ -157,9 +168,9 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
             log.contains("a snapshot was installed").then_some(())
         });
     }
-    assert_undisturbed(&crowd.summary());
+    assert_undisturbed(&simulation.summary());
     let last = cluster.get(1, "/cluster?consistent=true")["applied_index"].clone();
-    let last = last.as_u64().expect("an index");
+    let last = last.as_u64().expect("the field should be a number");
     let groups = cluster.get(1, "/groups?limit=1000")["items"].clone();
     for slot in [2, 3] {
         cluster.until(slot, "/cluster", "the node has everything", |view| {
@@ -169,11 +180,11 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
         let agents = &cluster.get(slot, "/agents?limit=1000")["items"];
         assert_eq!(agents.as_array().map(Vec::len), Some(AGENTS));
     }
-    assert_undisturbed(&runtime.block_on(crowd.stop()));
+    assert_undisturbed(&runtime.block_on(simulation.stop()));
 }
 
 /// Stops the clients when it is dropped. Otherwise a failed test would wait for them forever.
-struct StopOnDrop<'a>(&'a Writes);
+struct StopOnDrop<'a>(&'a WriteLoad);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {

@@ -1,4 +1,4 @@
-//! Requests of operators about members.
+//! Tests operators' requests to change the cluster membership.
 //!
 //! They are recorded in the audit log, can be repeated safely, and survive the leader that accepted them. Requests
 //! that would lose the quorum are rejected with an explanation.
@@ -19,7 +19,10 @@ impl Cluster {
     /// Returns the audit records of an action from a node.
     fn audit_records(&self, slot: u64, action: &str) -> Vec<Value> {
         let found = self.get(slot, &format!("/audit?action={action}"));
-        found["items"].as_array().expect("a list").clone()
+        found["items"]
+            .as_array()
+            .expect("the field should be an array")
+            .clone()
     }
 
     fn role_of(&self, slot: u64, node: u64) -> String {
@@ -53,8 +56,8 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     cluster.until(leader, "/cluster", "a new leader", |view| {
         (view["quorum"] == true && view["term"] != term).then_some(())
     });
-    // the demoted node is more up to date than the new one and precedes it in every order, so only the hold prevents
-    // its promotion
+    // the demoted node would be promoted before the new node; only its hold (the mark that an operator demoted it)
+    // prevents that
     let token = cluster.join_token(leader, &json!({}));
     cluster.start(4, &["--set", &format!("cluster.join={token}")]);
     cluster.until(leader, "/cluster", "the new node is a voter", |view| {
@@ -95,7 +98,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
         (status, &reused["code"]),
         (409, &json!("idempotency_key_reused"))
     );
-    // there are three voters, so the node becomes a voter again as soon as there is a vacancy
+    // the cluster already has three voters, so the promotion is deferred until one of them is removed
     let body = json!({"node_id": demoted, "role": "voter"});
     let (status, accepted) = cluster.keyed(
         leader,
@@ -113,7 +116,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
 }
 
 #[test]
-fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
+fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
     let other = cluster.other_node(leader);
@@ -136,7 +139,7 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     assert_eq!(status, 200, "{back}");
     cluster.wait_for_leader(leader, leader);
     cluster.wait_for_leader(other, leader);
-    // a key belongs to the token that sent it
+    // idempotency keys are scoped to the API token, so this is a repetition of the first transfer
     let (_, late) = cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
     assert_eq!(
         late["leader_id"], leader,
@@ -144,17 +147,17 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     );
     assert_eq!(cluster.audit_records(leader, "leader.transfer").len(), 2);
 
-    let gone = [1, 2, 3]
+    let removed = [1, 2, 3]
         .into_iter()
         .find(|node| *node != leader && *node != other);
-    let gone = gone.expect("three nodes");
+    let removed = removed.expect("a third node should exist");
     for _ in 0..2 {
-        let path = format!("/cluster/members/{gone}");
-        let (status, members) = cluster.keyed(other, Method::DELETE, &path, None, "gone");
+        let path = format!("/cluster/members/{removed}");
+        let (status, members) = cluster.keyed(other, Method::DELETE, &path, None, "remove");
         assert_eq!(status, 200, "{members}");
         assert_eq!(members["learners"], json!([]), "{members}");
     }
-    let (status, log) = cluster.wait_for_exit(gone);
+    let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     for (action, count) in [("node.remove", 1), ("node.demote", 1), ("node.join", 2)] {
         assert_eq!(
@@ -183,30 +186,30 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
 #[test]
 fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     let mut cluster = Cluster::of_one();
-    let refused = |cluster: &Cluster, args: &[&str], why: &str| {
+    let assert_refused = |cluster: &Cluster, args: &[&str], reason: &str| {
         let printed = cluster.run_failing(1, &[&["cluster"], args].concat());
-        assert!(printed.contains(why), "{args:?}: {printed}");
+        assert!(printed.contains(reason), "{args:?}: {printed}");
     };
     let only_voter = "node 1 is the only voter: a cluster needs at least one";
-    refused(&cluster, &["demote", "1"], only_voter);
-    refused(&cluster, &["remove", "1"], only_voter);
-    refused(
+    assert_refused(&cluster, &["demote", "1"], only_voter);
+    assert_refused(&cluster, &["remove", "1"], only_voter);
+    assert_refused(
         &cluster,
         &["transfer-leader"],
         "1 voter, 1 live: no other node could lead",
     );
     for verb in ["demote", "promote", "remove", "transfer-leader"] {
-        refused(&cluster, &[verb, "9"], "no node 9 belongs to this cluster");
+        assert_refused(&cluster, &[verb, "9"], "no node 9 belongs to this cluster");
     }
     let token = cluster.join_token(1, &json!({"uses": 2}));
     let join = format!("cluster.join={token}");
     cluster.start(2, &["--set", &join]);
-    refused(
+    assert_refused(
         &cluster,
         &["promote", "2"],
         "2 voters survive the loss of 0, as 1 do",
     );
-    refused(
+    assert_refused(
         &cluster,
         &["transfer-leader", "2"],
         "1 voter, 1 live; node 2 does not vote: only a live voter can lead",
@@ -219,7 +222,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     });
     let no_quorum =
         "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
-    refused(&cluster, &["demote", "2"], no_quorum);
+    assert_refused(&cluster, &["demote", "2"], no_quorum);
     let (status, printed) = cluster.post(
         1,
         "/cluster/members",
@@ -230,12 +233,12 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         (409, &json!("quorum_would_be_lost"))
     );
     assert_eq!(printed["detail"], no_quorum);
-    refused(
+    assert_refused(
         &cluster,
         &["remove", "2"],
         "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2",
     );
-    refused(
+    assert_refused(
         &cluster,
         &["transfer-leader", "3"],
         "3 voters, 2 live; node 3 is not live: only a live voter can lead",

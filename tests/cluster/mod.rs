@@ -1,4 +1,6 @@
-//! Tests of a cluster of three real processes: forming it with a join token, and how it handles failures.
+//! Tests a cluster of three real processes: how it forms with a join token, and how it handles failures.
+//!
+//! The tests identify a node by its *slot*, the number of its directory and loopback address.
 
 mod addresses;
 mod dispatches;
@@ -6,16 +8,16 @@ mod duplicates;
 pub(crate) mod events;
 mod joining;
 mod membership;
-mod moving;
 mod partition;
 mod proxied;
+mod readiness;
 mod refusals;
 mod removal;
-mod reported;
+mod reported_bodies;
 mod restored;
+mod runtime_join;
 mod seeds;
 mod versions;
-mod waiting;
 
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ use crate::support::cluster::{Cluster, roles};
 /// busy machine.
 const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(20);
 
-/// Time until a killed node has expired: `dispatch.ownership_ttl_seconds` and a margin.
+/// Time limit for a killed node's liveness lease to expire: `dispatch.ownership_ttl_seconds` plus a margin.
 const DEAD_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
@@ -36,26 +38,26 @@ fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
     for slot in [1, 2, 3] {
         let group = format!("by-{slot}");
         cluster.put_group(slot, &group);
-        let here = cluster.get(slot, &format!("/groups/{group}"));
-        assert_eq!(here["name"], group, "a node can read its own write");
+        let read_back = cluster.get(slot, &format!("/groups/{group}"));
+        assert_eq!(read_back["name"], group, "a node can read its own write");
     }
     for slot in [1, 2, 3] {
         cluster.until(slot, "/groups", "every node has every write", |groups| {
             (groups["items"].as_array()?.len() == 3).then_some(())
         });
     }
-    a_killed_leader_is_replaced(&mut cluster);
-    a_stopped_leader_is_replaced(&mut cluster);
-    voters_can_be_demoted_and_promoted(&cluster);
-    a_removed_node_reports_its_removal(&mut cluster);
+    check_killed_leader_is_replaced(&mut cluster);
+    check_stopped_leader_is_replaced(&mut cluster);
+    check_demotion_and_promotion(&cluster);
+    check_removed_node_exits(&mut cluster);
 }
 
-fn a_killed_leader_is_replaced(cluster: &mut Cluster) {
+fn check_killed_leader_is_replaced(cluster: &mut Cluster) {
     let leader = cluster.leader(1);
     let other = cluster.other_node(leader);
     cluster.kill(leader);
     cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
-    // the same flags, although the join token was used up long ago
+    // the node restarts with its original flags, although their join token is already used up
     cluster.start_again(leader);
     cluster.until(
         leader,
@@ -66,7 +68,7 @@ fn a_killed_leader_is_replaced(cluster: &mut Cluster) {
     cluster.wait_for_three_voters(leader);
 }
 
-fn a_stopped_leader_is_replaced(cluster: &mut Cluster) {
+fn check_stopped_leader_is_replaced(cluster: &mut Cluster) {
     let leader = cluster.leader(1);
     let other = cluster.other_node(leader);
     cluster.stop(leader);
@@ -75,7 +77,7 @@ fn a_stopped_leader_is_replaced(cluster: &mut Cluster) {
     cluster.wait_for_three_voters(other);
 }
 
-fn voters_can_be_demoted_and_promoted(cluster: &Cluster) {
+fn check_demotion_and_promotion(cluster: &Cluster) {
     let leader = cluster.leader(1);
     let other = cluster.other_node(leader);
     let printed = cluster.run(leader, &["cluster", "demote", &other.to_string()]);
@@ -92,15 +94,15 @@ fn voters_can_be_demoted_and_promoted(cluster: &Cluster) {
     });
 }
 
-fn a_removed_node_reports_its_removal(cluster: &mut Cluster) {
+fn check_removed_node_exits(cluster: &mut Cluster) {
     let leader = cluster.leader(1);
-    let gone = cluster.other_node(leader);
-    let printed = cluster.run(leader, &["cluster", "remove", &gone.to_string()]);
+    let removed = cluster.other_node(leader);
+    let printed = cluster.run(leader, &["cluster", "remove", &removed.to_string()]);
     assert!(printed.contains("learners  -"), "{printed}");
-    let (status, log) = cluster.wait_for_exit(gone);
+    let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("was removed from its cluster"), "{log}");
-    let (status, printed) = cluster.start_failing(gone, &[]);
+    let (status, printed) = cluster.start_failing(removed, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("was removed from its cluster"),
@@ -154,7 +156,7 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
         assert!(outages <= 2 && !log.contains("openraft"), "{log}");
         (outages == 2 && log.contains(quorum_message)).then_some(())
     });
-    // a single restarted node waits until another one is available
+    // restarting one of the two killed nodes restores the quorum
     cluster.start_again(2);
     cluster.write_until(1, "afterwards", NEXT_WRITE_WITHIN);
     cluster.start_again(3);

@@ -9,16 +9,17 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// The shortest lease that is reliable on a busy machine, so that the test does not wait long for its end.
+/// The shortest liveness lease that is reliable on a busy machine, so that it expires soon. A node may send offers and
+/// commands to its agents only while it holds this lease.
 const SETTINGS: [&str; 1] = ["dispatch.ownership_ttl_seconds=4"];
 
 /// The log message of a node whose lease has ended.
 const LEASE_LOST: &str = "cannot renew the liveness lease without a quorum";
 
-/// Number of messages that a node without a quorum must answer.
+/// Number of heartbeats that a node without a quorum must answer.
 const HEARTBEATS: usize = 5;
 
-/// Returns how often the lease of a node has ended.
+/// Returns how often a node's liveness lease has expired.
 fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
     cluster.node(slot).log().matches(LEASE_LOST).count()
 }
@@ -64,12 +65,12 @@ fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Ag
 }
 
 /// Waits until the other nodes report a new leader, and returns it.
-fn wait_for_new_leader(cluster: &Cluster, gone: u64) -> u64 {
-    let other = cluster.other_node(gone);
+fn wait_for_new_leader(cluster: &Cluster, old_leader: u64) -> u64 {
+    let other = cluster.other_node(old_leader);
     let mut leader = 0;
     cluster.until(other, "/cluster", "a new leader", |view| {
         leader = view["leader_id"].as_u64()?;
-        (leader != gone && view["quorum"] == true).then_some(())
+        (leader != old_leader && view["quorum"] == true).then_some(())
     });
     leader
 }
@@ -96,7 +97,7 @@ fn assert_rejects_changes(cluster: &Cluster, slot: u64) {
 }
 
 #[test]
-fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
+fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
     let cluster = Cluster::three_on_a_net(&SETTINGS);
     let minority = cluster.leader(1);
     let before = cluster.assign(1, "stays", "first: 1\n");
@@ -108,12 +109,12 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     moving.hello();
     moving.wait_for_offers(1);
     moving.apply();
-    let before_cut = lease_losses(&cluster, minority);
+    let losses_before = lease_losses(&cluster, minority);
 
     cluster.net().isolate(minority);
     let majority = wait_for_new_leader(&cluster, minority);
     eventually("the lease of the old leader has ended", TIMEOUT, || {
-        (lease_losses(&cluster, minority) > before_cut).then_some(())
+        (lease_losses(&cluster, minority) > losses_before).then_some(())
     });
     assert_rejects_changes(&cluster, minority);
     let (status, _, reply) =
@@ -143,8 +144,8 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
 
     cluster.net().heal();
     staying.wait_for_offers(2);
-    // no other node has seen what the agent reported after the end of the lease, so it first gets the configuration
-    // for its previous label
+    // the new label was reported after the lease expired and was not replicated, so the agent is first offered the
+    // configuration for its previous label
     relabeled.wait_for_offer_of(&other);
     for (agent, hash) in [(&mut staying, &after), (&mut relabeled, &other)] {
         agent.apply();
@@ -179,20 +180,20 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
 fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let cluster = Cluster::three_on_a_net(&SETTINGS);
     let leader = cluster.leader(1);
-    let mute = cluster.other_node(leader);
+    let follower = cluster.other_node(leader);
     let before = cluster.assign(leader, "stays", "first: 1\n");
-    let mut agent = configured_agent(&cluster, mute, "stays", &before);
-    let before_cut = lease_losses(&cluster, mute);
+    let mut agent = configured_agent(&cluster, follower, "stays", &before);
+    let losses_before = lease_losses(&cluster, follower);
 
-    cluster.net().block_outbound(mute);
+    cluster.net().block_outbound(follower);
     eventually("the lease of the follower has ended", TIMEOUT, || {
-        (lease_losses(&cluster, mute) > before_cut).then_some(())
+        (lease_losses(&cluster, follower) > losses_before).then_some(())
     });
     let after = cluster.assign(leader, "stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
     wait_for_agent(
         &cluster,
-        mute,
+        follower,
         &agent,
         "the follower knows the new configuration",
         |view| view["config"]["desired_hash"] == after.as_str(),
@@ -205,10 +206,16 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
     let (status, reply) = cluster.change(leader, Method::POST, "/dispatches", &body);
     assert_eq!(status, 202, "{reply}");
-    let dispatch = format!("/dispatches/{}", reply["id"].as_str().expect("an id"));
-    cluster.until(mute, &dispatch, "the follower knows the restart", |view| {
-        view["id"].as_str().map(drop)
-    });
+    let dispatch = format!(
+        "/dispatches/{}",
+        reply["id"].as_str().expect("the field should be a string")
+    );
+    cluster.until(
+        follower,
+        &dispatch,
+        "the follower knows the restart",
+        |view| view["id"].as_str().map(drop),
+    );
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();
@@ -219,7 +226,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     agent.wait_for_offers(2);
     agent.apply();
     for slot in [1, 2, 3] {
-        wait_for_config(&cluster, slot, &agent, mute, &after);
+        wait_for_config(&cluster, slot, &agent, follower, &after);
     }
     eventually("the restart", TIMEOUT, || {
         agent.listen();

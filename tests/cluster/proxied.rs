@@ -1,6 +1,6 @@
 //! Agents connect through common proxies with the shipped configurations for a cluster.
 //!
-//! Each poll reaches another node than the previous one, without any effect on the agent.
+//! The proxy sends each HTTP poll to a different node than the previous one, which must not affect the agent.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,28 +17,29 @@ use crate::support::proxy::Proxy;
 const POLLS: usize = 30;
 
 /// Number of agents that connect one after another.
-const NEWCOMERS: usize = 20;
+const NEW_AGENTS: usize = 20;
 
 /// Number of attempts on a busy machine.
-const TRIES: usize = 10;
+const ATTEMPTS: usize = 10;
 
 const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"];
 
-/// Returns the owner and the fence of a session, once all nodes report the same.
+/// Waits until all nodes agree on the agent's session. Returns the node that owns it and its fence, a number that
+/// increases with every change of owner.
 fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
     let path = format!("/agents/{}", agent.uid);
     let mut found = None;
-    cluster.until(1, &path, "all nodes show one owner", |here| {
+    cluster.until(1, &path, "all nodes show one owner", |first_view| {
         let owner_of = |view: &Value| {
             (view["state"] == "connected").then_some(())?;
             let owner = (view["owner_node"].as_u64()?, view["fence"].as_u64()?);
             (view["labels"]["conf"] == agent.label.as_str()).then_some(owner)
         };
-        found = owner_of(here);
-        let there = [2, 3].map(|slot| owner_of(&cluster.get(slot, &path)));
-        (found.is_some() && there == [found, found]).then_some(())
+        found = owner_of(first_view);
+        let other_owners = [2, 3].map(|slot| owner_of(&cluster.get(slot, &path)));
+        (found.is_some() && other_owners == [found, found]).then_some(())
     });
-    found.expect("set by the successful check")
+    found.expect("the check should have set the owner")
 }
 
 /// Waits until every node shows that the agent runs the desired configuration.
@@ -60,7 +61,7 @@ fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
 
 /// Connects agents that poll again immediately, while their first session change is still being replicated.
 fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
-    for _ in 0..NEWCOMERS {
+    for _ in 0..NEW_AGENTS {
         let mut agent = Agent::polling("through", proxy_address);
         agent.hello();
         agent.wait_for_offers(1);
@@ -97,7 +98,7 @@ fn lease_losses(cluster: &Cluster) -> usize {
 }
 
 /// Sends many polls with a configuration change in between.
-fn polls_and_a_change(cluster: &Cluster, agents: &mut [Agent; 2], text: &str) -> String {
+fn poll_across_a_config_change(cluster: &Cluster, agents: &mut [Agent; 2], text: &str) -> String {
     let offers = agents.each_ref().map(|agent| agent.offers.len());
     for _ in 0..POLLS {
         for agent in agents.iter_mut() {
@@ -129,19 +130,19 @@ fn check_owner_failover(
     cluster: &mut Cluster,
     agents: [Agent; 2],
     proxy_address: SocketAddr,
-    dead: u64,
+    killed: u64,
 ) {
-    let [mut polls, mut socket] = agents;
-    // the socket must be at another node, because tests/interop already covers a socket whose node is killed
-    while owner(cluster, &socket).0 == dead {
-        socket.connect(proxy_address);
-        socket.send_heartbeat();
+    let [mut http_agent, mut ws_agent] = agents;
+    // the WebSocket agent must be on another node, because tests/interop already covers killing that agent's node
+    while owner(cluster, &ws_agent).0 == killed {
+        ws_agent.connect(proxy_address);
+        ws_agent.send_heartbeat();
     }
-    cluster.kill(dead);
-    let other = cluster.other_node(dead);
+    cluster.kill(killed);
+    let other = cluster.other_node(killed);
     cluster.write_until(other, "after-kill", TIMEOUT);
     let hash = cluster.assign(other, "through", "last: 1\n");
-    for agent in [&mut polls, &mut socket] {
+    for agent in [&mut http_agent, &mut ws_agent] {
         let before = agent.offers.len();
         agent.wait_for_offers(before + 1);
         agent.apply();
@@ -153,7 +154,7 @@ fn check_owner_failover(
             |view| {
                 let config = &view["config"];
                 let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
-                (runs && view["owner_node"] != dead && config["drifted"] == false).then_some(())
+                (runs && view["owner_node"] != killed && config["drifted"] == false).then_some(())
             },
         );
         agent.send_heartbeat();
@@ -163,7 +164,7 @@ fn check_owner_failover(
 
 fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
     let mut cluster = Cluster::three_with(&SETTINGS);
-    let dir = TempDir::new().expect("a directory");
+    let dir = TempDir::new().expect("a temp dir should be created");
     let (_proxy, proxy_address) = start(&cluster, dir.path());
     let first = cluster.assign(1, "through", "first: 1\n");
 
@@ -177,13 +178,12 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
         agent.apply();
         wait_for_config(&cluster, agent, &first);
     }
-    // a machine that is too busy to forward polls or renew leases in time moves sessions, and the test has to be
-    // repeated
-    let undisturbed = (0..TRIES).find_map(|number| {
+    // sessions move if the machine is too busy to forward polls or renew leases in time; the attempt is then repeated
+    let undisturbed = (0..ATTEMPTS).find_map(|number| {
         let owners = agents.each_ref().map(|agent| owner(&cluster, agent));
         let full_states_before = agents.each_ref().map(|agent| agent.full_states);
         let before = (takeovers(&cluster), lease_losses(&cluster));
-        let hash = polls_and_a_change(&cluster, &mut agents, &format!("next: {number}\n"));
+        let hash = poll_across_a_config_change(&cluster, &mut agents, &format!("next: {number}\n"));
         if (takeovers(&cluster), lease_losses(&cluster)) != before {
             return None;
         }
@@ -193,7 +193,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
         assert_eq!(full_states_after, full_states_before, "no message was lost");
         Some((owners, hash))
     });
-    let (owners, hash) = undisturbed.expect("the machine is fast enough");
+    let (owners, hash) = undisturbed.expect("one attempt should be undisturbed");
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
         let received = cluster.metric(slot, forwarded);

@@ -1,4 +1,4 @@
-//! Nodes that may not join a cluster. Both sides report the reason, and nothing changes.
+//! Tests join attempts that the cluster must reject. Both sides report the reason, and neither changes its state.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +9,16 @@ use serde_json::json;
 use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
-/// Tries to join with a token from a new directory. Returns the error output.
-fn join(cluster: &mut Cluster, slot: u64, token: &str, more: &[&str]) -> String {
+/// Starts a new node with a join token and asserts that it fails. Returns its error output.
+fn join(cluster: &mut Cluster, slot: u64, token: &str, extra_flags: &[&str]) -> String {
     let join = format!("cluster.join={token}");
-    let flags = [&["--set", &join], more].concat();
+    let flags = [&["--set", &join], extra_flags].concat();
     let (status, printed) = cluster.start_failing(slot, &flags);
     assert_eq!(status.code(), Some(1), "{printed}");
     printed
 }
 
-/// Waits for a text in the log of the first node, which a separate thread writes.
+/// Waits until the log of node 1 contains `words`. A separate thread writes the log, so lines may appear late.
 fn wait_for_log(cluster: &Cluster, words: &str) {
     eventually(words, TIMEOUT, || {
         cluster.node(1).log().contains(words).then_some(())
@@ -27,7 +27,7 @@ fn wait_for_log(cluster: &Cluster, words: &str) {
 
 /// Returns the token with a modification and a valid checksum.
 fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
-    let mut token = DecodedJoinToken::decode(text).expect("a token");
+    let mut token = DecodedJoinToken::decode(text).expect("the token should decode");
     change(&mut token);
     token.encode()
 }
@@ -35,23 +35,23 @@ fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
 #[test]
 fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let mut cluster = Cluster::of_one();
-    let good = cluster.join_token(1, &json!({"uses": 1}));
+    let valid = cluster.join_token(1, &json!({"uses": 1}));
     let short_lived = cluster.join_token(1, &json!({"uses": 1, "ttl_seconds": 1}));
     let issued = Instant::now();
-    let mut assert_refused = |token: &str, slot, more: &[&str], reason: &str| {
-        let printed = join(&mut cluster, slot, token, more);
+    let mut assert_refused = |token: &str, slot, extra_flags: &[&str], reason: &str| {
+        let printed = join(&mut cluster, slot, token, extra_flags);
         assert!(printed.contains(reason), "{reason}: {printed}");
         let identity_file = cluster.home_of(slot).join("data/identity.json");
         assert!(!identity_file.exists(), "the new node is unchanged");
     };
     assert_refused(
-        &good[..good.len() - 3],
+        &valid[..valid.len() - 3],
         11,
         &[],
         "the join token is damaged",
     );
     assert_refused("ampj_AAAA", 12, &[], "the join token is damaged");
-    let guessed = forged(&good, |token| token.secret = Secret::new([1; 32]));
+    let guessed = forged(&valid, |token| token.secret = Secret::new([1; 32]));
     // the TLS handshake already fails
     assert_refused(
         &guessed,
@@ -59,16 +59,16 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         &[],
         "the cluster does not know this join token",
     );
-    let foreign = forged(&good, |token| token.cluster ^= 1);
+    let foreign = forged(&valid, |token| token.cluster ^= 1);
     assert_refused(&foreign, 14, &[], "make a new token");
-    let unknown = forged(&good, |token| token.keys = vec![[1; 32]]);
+    let unknown = forged(&valid, |token| token.keys = vec![[1; 32]]);
     assert_refused(
         &unknown,
         15,
         &[],
         "no member of the cluster could be reached",
     );
-    assert_refused(&good, 16, &["--set", "node.id=1"], "node id 1 is taken");
+    assert_refused(&valid, 16, &["--set", "node.id=1"], "node id 1 is taken");
     eventually("the token has expired", TIMEOUT, || {
         (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
     });
@@ -97,8 +97,8 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         "the cluster is unchanged"
     );
     // the original token can still be used, but only once
-    cluster.start(2, &["--set", &format!("cluster.join={good}")]);
-    let printed = join(&mut cluster, 19, &good, &[]);
+    cluster.start(2, &["--set", &format!("cluster.join={valid}")]);
+    let printed = join(&mut cluster, 19, &valid, &[]);
     assert!(printed.contains("the join token is used up"), "{printed}");
     wait_for_log(&cluster, "join_token_spent");
     assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 2);

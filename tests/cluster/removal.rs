@@ -1,6 +1,6 @@
-//! A node that is unreachable while it is removed.
+//! Tests the removal of a node that is unreachable at the time.
 //!
-//! It learns of its removal from any node that it contacts, and ends.
+//! Any member that the node contacts later reports the removal, and the node exits.
 
 use nix::sys::signal::Signal;
 
@@ -11,25 +11,25 @@ use crate::support::eventually;
 fn an_unreachable_node_learns_of_its_removal_later() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
-    let gone = cluster.other_node(leader);
+    let removed = cluster.other_node(leader);
     // the node receives nothing, and its log will never contain the removal
-    cluster.node(gone).signal(Signal::SIGSTOP);
+    cluster.node(removed).signal(Signal::SIGSTOP);
     cluster.until(leader, "/cluster", "the node has expired", |view| {
-        (!roles(view).get(&gone)?.1).then_some(())
+        (!roles(view).get(&removed)?.1).then_some(())
     });
-    cluster.run(leader, &["cluster", "remove", &gone.to_string()]);
+    cluster.run(leader, &["cluster", "remove", &removed.to_string()]);
     eventually("the others have removed the node", TIMEOUT, || {
-        let step = format!("Remove(NodeId({gone}))");
-        let slots = [1, 2, 3].into_iter().filter(|slot| *slot != gone);
+        let step = format!("Remove(NodeId({removed}))");
+        let slots = [1, 2, 3].into_iter().filter(|slot| *slot != removed);
         let mut logs = slots.map(|slot| cluster.node(slot).log());
         logs.any(|log| log.contains(&step)).then_some(())
     });
-    cluster.node(gone).signal(Signal::SIGCONT);
-    let (status, log) = cluster.wait_for_exit(gone);
+    cluster.node(removed).signal(Signal::SIGCONT);
+    let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("this node was removed from cluster"), "{log}");
-    // the same for a node that is started later
-    let (status, printed) = cluster.start_failing(gone, &[]);
+    // the node also exits when it is started again
+    let (status, printed) = cluster.start_failing(removed, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("this node was removed from cluster"),

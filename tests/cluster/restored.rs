@@ -1,5 +1,5 @@
-//! Data directories that do not match the state of the cluster: an old copy, a copy next to the original, and copies
-//! of all nodes from different moments.
+//! Tests nodes that start from a copied data directory: an outdated copy, a copy that runs beside the original, and
+//! copies of all nodes that were taken at different times.
 
 use serde_json::Value;
 
@@ -30,24 +30,24 @@ fn wait_for_groups(cluster: &Cluster, slot: u64, expected: &[String]) {
 fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
-    let old = cluster.other_node(leader);
+    let restored = cluster.other_node(leader);
     cluster.put_group(leader, "a-before");
-    let copy = cluster.snapshot(old);
+    let copy = cluster.snapshot(restored);
     for group in ["b-after", "c-after"] {
-        cluster.put_group(old, group);
+        cluster.put_group(restored, group);
     }
     wait_for_recorded_progress(&cluster, leader);
-    cluster.stop(old);
+    cluster.stop(restored);
     cluster.put_group(leader, "d-while-off");
     let expected = groups(&cluster, leader);
-    cluster.restore_disk(old, &copy);
-    cluster.start_again(old);
+    cluster.restore_disk(restored, &copy);
+    cluster.start_again(restored);
     assert_eq!(
-        groups(&cluster, old),
+        groups(&cluster, restored),
         expected,
         "the node is only ready when it has everything"
     );
-    let log = cluster.node(old).log();
+    let log = cluster.node(restored).log();
     assert!(
         log.contains("this node has lost entries of the log"),
         "{log}"
@@ -61,15 +61,16 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
         let changes = logs.iter().map(|log| log.matches(step).count());
         (changes.sum::<usize>() >= 2).then_some(())
     });
-    let third = (1..=3).find(|slot| ![leader, old].contains(slot));
-    cluster.kill(third.expect("three nodes"));
-    cluster.put_group(old, "e-by-two");
-    let expected = groups(&cluster, old);
+    let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
+    cluster.kill(third.expect("a third node should exist"));
+    cluster.put_group(restored, "e-by-two");
+    let expected = groups(&cluster, restored);
     assert_eq!(expected.len(), 5, "{expected:?}");
     wait_for_groups(&cluster, leader, &expected);
 }
 
-/// The log begins with a membership in which the founder is the only voter.
+/// The founder is the node that created the cluster. It is a special case, because the log's first membership lists it
+/// as the only voter.
 #[test]
 fn the_founder_with_an_old_disk_rejoins_its_cluster() {
     let mut cluster = Cluster::of_three();
@@ -91,25 +92,25 @@ fn the_founder_with_an_old_disk_rejoins_its_cluster() {
     cluster.put_group(1, "rejoined");
 }
 
-/// The leader that knew the progress of the node is gone. The next leader knows it from the log.
+/// The leader that tracked how far the node had replicated is killed. The next leader reads that progress from the log.
 #[test]
 fn the_next_leader_detects_an_old_disk() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
-    let old = cluster.other_node(leader);
-    let copy = cluster.snapshot(old);
-    cluster.put_group(old, "after");
-    let third = (1..=3).find(|slot| ![leader, old].contains(slot));
-    let third = third.expect("three nodes");
+    let restored = cluster.other_node(leader);
+    let copy = cluster.snapshot(restored);
+    cluster.put_group(restored, "after");
+    let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
+    let third = third.expect("a third node should exist");
     wait_for_recorded_progress(&cluster, leader);
-    cluster.kill(old);
+    cluster.kill(restored);
     let addresses = cluster.kill_in_place(leader);
     cluster.start_in_place(&addresses);
     let next = cluster.leader(third);
-    cluster.restore_disk(old, &copy);
-    cluster.start_again(old);
-    wait_for_groups(&cluster, old, &groups(&cluster, next));
-    let log = cluster.node(old).log();
+    cluster.restore_disk(restored, &copy);
+    cluster.start_again(restored);
+    wait_for_groups(&cluster, restored, &groups(&cluster, next));
+    let log = cluster.node(restored).log();
     assert!(
         log.contains("this node has lost entries of the log"),
         "{log}"
@@ -122,7 +123,7 @@ const PROGRESS_ENTRIES: u64 = 30;
 
 fn wait_for_recorded_progress(cluster: &Cluster, leader: u64) {
     let applied = |view: &Value| view["applied_index"].as_u64();
-    let first = applied(&cluster.get(leader, "/cluster")).expect("an index");
+    let first = applied(&cluster.get(leader, "/cluster")).expect("the index should be a number");
     let what = "the leader has recorded the progress of its members";
     cluster.until_within(4 * TIMEOUT, leader, "/cluster", what, |view| {
         (applied(view)? >= first + PROGRESS_ENTRIES).then_some(())
@@ -130,7 +131,7 @@ fn wait_for_recorded_progress(cluster: &Cluster, leader: u64) {
 }
 
 #[test]
-fn a_copy_of_a_running_node_ends_and_the_original_continues() {
+fn a_copy_of_a_running_node_exits_and_the_original_continues() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
     let original = cluster.other_node(leader);
@@ -138,7 +139,7 @@ fn a_copy_of_a_running_node_ends_and_the_original_continues() {
     cluster.put_group(leader, "after");
     // as on another machine, with a directory of its own
     let home = cluster.home_of(4);
-    std::fs::rename(copy, home.join("data")).expect("the copy can be moved");
+    std::fs::rename(copy, home.join("data")).expect("the copy should be moved");
     let (status, printed) = cluster.start_failing(4, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     let node = format!("node {original} already runs at 127.0.0.{original}:");
@@ -153,7 +154,7 @@ fn a_copy_of_a_running_node_ends_and_the_original_continues() {
 }
 
 #[test]
-fn copies_of_all_nodes_from_different_moments_become_one_fleet() {
+fn nodes_restored_from_different_times_converge() {
     let mut cluster = Cluster::of_three();
     let mut copies = Vec::new();
     for slot in [1, 2, 3] {
@@ -181,7 +182,7 @@ fn copies_of_all_nodes_from_different_moments_become_one_fleet() {
             4 * TIMEOUT,
             slot,
             "/groups?limit=1000",
-            "one fleet",
+            "all nodes have the same groups",
             |view| {
                 let items = view["items"].as_array()?;
                 let names = items.iter().filter_map(|group| group["name"].as_str());

@@ -8,24 +8,27 @@ use crate::support::{Running, ampora, eventually, start};
 
 /// Returns a free port at an address that no other test uses.
 fn free_address(host: u8) -> String {
-    let listener = TcpListener::bind(format!("127.0.43.{host}:0")).expect("a port");
-    listener.local_addr().expect("an address").to_string()
+    let listener = TcpListener::bind(format!("127.0.43.{host}:0")).expect("a port should be free");
+    listener
+        .local_addr()
+        .expect("the address should be valid")
+        .to_string()
 }
 
-fn flags(own: &str, seeds: &str) -> [String; 4] {
+fn flags(own_address: &str, seeds: &str) -> [String; 4] {
     [
-        format!("--set=peer.listen={own}"),
-        format!("--set=peer.advertise={own}"),
+        format!("--set=peer.listen={own_address}"),
+        format!("--set=peer.advertise={own_address}"),
         format!("--set=cluster.seeds={seeds}"),
         format!("--set=cluster.secret={}", "x".repeat(32)),
     ]
 }
 
 #[test]
-fn empty_seeds_form_one_cluster() {
+fn seed_nodes_without_data_form_one_cluster() {
     let addresses = [1, 2].map(free_address);
-    let starting = addresses.each_ref().map(|own| {
-        let flags = flags(own, &addresses.join(","));
+    let starting = addresses.each_ref().map(|own_address| {
+        let flags = flags(own_address, &addresses.join(","));
         std::thread::spawn(move || start(&flags.each_ref().map(String::as_str)))
     });
     let nodes = starting.map(|thread| thread.join().unwrap());
@@ -39,9 +42,9 @@ fn empty_seeds_form_one_cluster() {
 
 #[test]
 fn an_empty_node_cannot_answer_for_another_seed() {
-    let (home, own) = (tempfile::tempdir().unwrap(), free_address(3));
+    let (home, own_address) = (tempfile::tempdir().unwrap(), free_address(3));
     // The second seed resolves to the first seed's address, like a stale DNS record.
-    let seeds = format!("{own},{}", own.replace(':', ":0"));
+    let seeds = format!("{own_address},{}", own_address.replace(':', ":0"));
     let path = home.path().join("log");
     let node = ampora(home.path())
         .args([
@@ -49,7 +52,7 @@ fn an_empty_node_cannot_answer_for_another_seed() {
             "--set=opamp.listen=127.0.0.1:0",
             "--set=admin.listen=127.0.0.1:0",
         ])
-        .args(flags(&own, &seeds))
+        .args(flags(&own_address, &seeds))
         .stderr(File::create(&path).unwrap())
         .spawn();
     let _node = Running(node.unwrap());

@@ -1,6 +1,6 @@
 //! Nodes with incompatible versions.
 //!
-//! The test acts as a new node for a real member, and as a member for a real new node.
+//! One test plays a new node that contacts a real member. The other plays a member that a real new node contacts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
 fn key() -> NodeKey {
-    let dir = tempfile::tempdir().expect("a directory");
-    NodeKey::load_or_generate(dir.path()).expect("a key")
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    NodeKey::load_or_generate(dir.path()).expect("the key should be available")
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -33,16 +33,17 @@ fn runtime() -> tokio::runtime::Runtime {
         .worker_threads(1)
         .enable_all()
         .build();
-    runtime.expect("a runtime")
+    runtime.expect("the runtime should start")
 }
 
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
     let cluster = Cluster::of_one();
-    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).expect("a token");
-    let (bearer, own) = (token.key().expect("a key"), key());
+    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({})))
+        .expect("the token should decode");
+    let (token_key, node_key) = (token.key().expect("the key should be available"), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
-    let old = |level| JoinRequest {
+    let join_request = |level| JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),
         peer_address: "127.0.0.9:1".into(),
@@ -52,9 +53,19 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         wanted: None,
     };
     let request = async |level| {
-        ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), TIMEOUT).await
+        ampora::cluster::peer::join(
+            address,
+            keys,
+            &token_key,
+            &node_key,
+            join_request(level),
+            TIMEOUT,
+        )
+        .await
     };
-    let received = runtime().block_on(request(1)).expect("the member responds");
+    let received = runtime()
+        .block_on(request(1))
+        .expect("the member should respond");
     let JoinResponse::Refused { code, text } = received else {
         panic!("the node was accepted: {received:?}");
     };
@@ -74,7 +85,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
 /// A member of another version that gives every node the same response.
 struct FakeMember {
     cluster: u128,
-    joined: JoinResponse,
+    join_response: JoinResponse,
 }
 
 impl PeerHandler for FakeMember {
@@ -98,7 +109,7 @@ impl PeerHandler for FakeMember {
         _key: KeyHash,
         _join: JoinRequest,
     ) -> BoxFuture<'_, JoinResponse> {
-        ready(self.joined.clone()).boxed()
+        ready(self.join_response.clone()).boxed()
     }
 
     fn exchange(&self, _from: NodeId, _exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
@@ -119,33 +130,33 @@ impl PeerHandler for FakeMember {
 }
 
 #[test]
-fn a_rejected_node_ends_with_the_reason() {
+fn a_rejected_node_exits_and_prints_the_reason() {
     let _guard = crate::peer::node::LISTENER_LOCK.blocking_lock();
     let mut cluster = Cluster::of_one();
-    let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
+    let (runtime, tasks, node_key, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
     let mut token = DecodedJoinToken {
         cluster: 7,
         addresses: Vec::new(),
-        keys: vec![own.key_hash()],
+        keys: vec![node_key.key_hash()],
         secret: Secret::new([5; 32]),
     };
-    trust.set_join_tokens(&[token.key().expect("a key").key_hash()].into());
+    trust.set_join_tokens(&[token.key().expect("the key should be available").key_hash()].into());
     let member = FakeMember {
         cluster: 7,
-        joined: JoinResponse::Refused {
+        join_response: JoinResponse::Refused {
             code: "incompatible_version".into(),
             text: "the cluster uses feature level 99".into(),
         },
     };
-    let any: SocketAddr = "127.0.0.1:0".parse().expect("an address");
+    let any_port: SocketAddr = "127.0.0.1:0".parse().expect("the address should be valid");
     let opened = runtime.block_on(PeerListener::open(
-        any,
-        &own,
+        any_port,
+        &node_key,
         trust,
         Arc::new(member),
         &tasks,
     ));
-    token.addresses = vec![opened.expect("a port").to_string().into()];
+    token.addresses = vec![opened.expect("a port should be free").to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
     let (status, printed) = cluster.start_failing(11, &["--set", &flag]);
     tasks.stop();

@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 use crate::deadline::until;
 use crate::http::Http;
+use crate::invariants;
 use crate::messages;
 use crate::server::Server;
-use crate::watch;
 use crate::ws::{End, Ws};
 
-/// The transports.
+/// The transport that an agent uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
     WebSocket,
@@ -29,17 +29,18 @@ pub(crate) const BOTH: [Via; 2] = [Via::WebSocket, Via::Http];
 /// The content type that HTTP clients send.
 pub(crate) const PROTOBUF: (&str, &str) = ("Content-Type", "application/x-protobuf");
 
+/// An agent's connection to the server.
 pub(crate) enum Link {
     WebSocket(Box<Ws>),
     Http(Http),
 }
 
-/// An agent.
+/// A simulated agent that is connected to a server.
 pub(crate) struct Agent<'a> {
     pub(crate) server: &'a Server,
     pub(crate) via: Via,
     pub(crate) uid: Uuid,
-    /// The number of the next message.
+    /// The sequence number of the next message.
     pub(crate) sequence: u64,
     pub(crate) capabilities: u64,
     /// The value of its label `conf`, which selectors use.
@@ -54,7 +55,7 @@ pub(crate) struct Agent<'a> {
 }
 
 impl<'a> Agent<'a> {
-    /// Connects an unknown agent, which has sent nothing yet.
+    /// Connects a new agent without sending a message.
     pub(crate) fn new(server: &'a Server, via: Via) -> Agent<'a> {
         Agent::with_uid(server, via, messages::uid(), messages::name())
     }
@@ -91,7 +92,7 @@ impl<'a> Agent<'a> {
         }
     }
 
-    /// Connects an unknown agent that reports its full state.
+    /// Connects a new agent, reports its full state, and waits until the server lists it as connected.
     pub(crate) fn introduced(server: &'a Server, via: Via) -> Agent<'a> {
         let mut agent = Agent::new(server, via);
         let reply = agent.hello();
@@ -102,9 +103,10 @@ impl<'a> Agent<'a> {
 
     /// Waits until the server has a record of the agent and owns its session.
     pub(crate) fn wait_for_session(&self) {
-        self.server.agent("the session", self.uid, |agent| {
-            agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
-        });
+        self.server
+            .wait_for_agent("the session", self.uid, |agent| {
+                agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
+            });
     }
 
     /// Returns the next message with only the fields that every message has.
@@ -134,7 +136,8 @@ impl<'a> Agent<'a> {
 
     /// Reports the full state, modified by `customize`.
     ///
-    /// An enrolling agent repeats the report on request, because a busy machine may not have enrolled it in time.
+    /// An agent with an enrollment token repeats the report if the server requests it, because on a busy machine the
+    /// enrollment may not have completed in time.
     pub(crate) fn hello_with(&mut self, customize: impl Fn(&mut AgentToServer)) -> ServerToAgent {
         until("a response to the full state", || {
             let mut message = self.full();
@@ -205,7 +208,7 @@ impl<'a> Agent<'a> {
         messages
     }
 
-    /// Returns all messages that the server has sent on its own so far.
+    /// Returns all messages that the server has pushed so far.
     pub(crate) fn drain(&mut self) -> Vec<ServerToAgent> {
         let messages = match &mut self.link {
             Link::WebSocket(ws) => ws.drain(),
@@ -217,7 +220,7 @@ impl<'a> Agent<'a> {
             .collect()
     }
 
-    /// Returns the next message that is not a response: a pushed one, or over HTTP the reply to a poll.
+    /// Returns the next message that the server pushes over WebSocket. Over HTTP, polls and returns the reply.
     pub(crate) fn next(&mut self) -> ServerToAgent {
         match &mut self.link {
             Link::WebSocket(ws) => {
@@ -229,7 +232,7 @@ impl<'a> Agent<'a> {
     }
 
     /// Returns the next message that meets a condition, pushed or as the reply to a poll.
-    pub(crate) fn next_that(
+    pub(crate) fn next_matching(
         &mut self,
         what: &str,
         condition: impl Fn(&ServerToAgent) -> bool,
@@ -247,23 +250,25 @@ impl<'a> Agent<'a> {
         })
     }
 
-    /// Accepts an offer, reports it as applied, and waits until the server knows.
+    /// Takes the next configuration offer, reports it as applied, and waits until the server has recorded that. Returns
+    /// the hash of the configuration.
     pub(crate) fn apply_offer(&mut self) -> Bytes {
         let hash = self.offer().config_hash;
         self.report(&hash, RemoteConfigStatuses::Applied);
         let wanted = hex::encode(&hash);
-        self.server.agent("the status", self.uid, |agent| {
+        self.server.wait_for_agent("the status", self.uid, |agent| {
             agent["config"]["reported_hash"] == wanted && agent["config"]["status"] == "applied"
         });
         hash
     }
 
-    /// Waits until the server wants the agent to run this configuration.
+    /// Waits until this configuration is the agent's desired configuration on the server.
     pub(crate) fn wait_for_desired(&self, hash: &[u8]) {
         let hash = hex::encode(hash);
-        self.server.agent("the assignment", self.uid, |agent| {
-            agent["config"]["desired_hash"] == hash
-        });
+        self.server
+            .wait_for_agent("the assignment", self.uid, |agent| {
+                agent["config"]["desired_hash"] == hash
+            });
     }
 
     /// Closes the connection and opens a new one.
@@ -275,7 +280,7 @@ impl<'a> Agent<'a> {
     pub(crate) fn ws(&mut self) -> &mut Ws {
         match &mut self.link {
             Link::WebSocket(ws) => ws,
-            Link::Http(_) => panic!("no WebSocket"),
+            Link::Http(_) => panic!("the agent does not use WebSocket"),
         }
     }
 
@@ -328,7 +333,7 @@ pub(crate) fn read(response: &crate::http::Response) -> ServerToAgent {
 
 /// Returns the message in a body.
 pub(crate) fn read_body(body: &[u8]) -> ServerToAgent {
-    let message = ServerToAgent::decode(body).expect("a ServerToAgent");
-    watch::message(&message, body);
+    let message = ServerToAgent::decode(body).expect("the message should decode");
+    invariants::check_message(&message, body);
     message
 }

@@ -1,6 +1,6 @@
-//! Compressed data that expands to a much larger size.
+//! Creates decompression bombs: compressed data that expands to a much larger size.
 //!
-//! It is assembled from one compressed piece, so that creating it is cheap.
+//! A bomb repeats one compressed piece, so creating it is cheap.
 
 use flate2::{Compress, Compression, FlushCompress};
 
@@ -14,8 +14,11 @@ pub(crate) fn deflate(pieces: usize) -> Vec<u8> {
     let mut compress = Compress::new(Compression::best(), false);
     compress
         .compress_vec(&zeros, &mut piece, FlushCompress::Full)
-        .expect("a compressed piece");
-    assert!(piece.len() < piece.capacity(), "the piece is whole");
+        .expect("compression should succeed");
+    assert!(
+        piece.len() < piece.capacity(),
+        "the buffer should hold the whole piece"
+    );
     piece.repeat(pieces)
 }
 

@@ -8,11 +8,11 @@ use ampora::clock::SystemClock;
 /// and allows for a busy machine.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Number of responses that arrive even while a client is delayed: one before, one after and one during the delay.
+/// Number of responses that even a stalled client receives: one before the stall, the stalled one, and one after it.
 const RESPONSES_DESPITE_DELAY: u32 = 3;
 
 /// Interval between checks of a condition.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Measures the time since its creation.
 pub(crate) struct Stopwatch(u64);
@@ -34,12 +34,12 @@ impl Stopwatch {
 /// # Panics
 /// Panics if there is no value within [`WAIT_TIMEOUT`].
 pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let since = Stopwatch::now();
+    let stopwatch = Stopwatch::now();
     loop {
         if let Some(found) = check() {
             return found;
         }
-        let waited = since.elapsed();
+        let waited = stopwatch.elapsed();
         assert!(waited < WAIT_TIMEOUT, "{what} did not happen in {waited:?}");
         pause();
     }
@@ -91,5 +91,5 @@ impl Latencies {
 
 /// Pauses until the next check.
 pub(crate) fn pause() {
-    std::thread::park_timeout(PAUSE);
+    std::thread::park_timeout(POLL_INTERVAL);
 }

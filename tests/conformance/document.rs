@@ -1,4 +1,5 @@
-//! Prints the results of all rows, and checks that the generated part of `docs/conformance.md` is current.
+//! Prints the result of each row (requirement) of the conformance checklist, and checks that the generated part of
+//! `docs/conformance.md` is up to date.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -15,7 +16,7 @@ fn result(row: &Row, results: &Results) -> &'static str {
     match row.proof {
         Proof::Open(_) => "open",
         Proof::Elsewhere { .. } => "passes",
-        // a row that was filtered out keeps its previous result
+        // a test that was filtered out of this run counts as passing
         Proof::Test { name, .. } => match results.get(name) {
             Some(false) => "fails",
             Some(true) | None => "passes",
@@ -46,7 +47,7 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
 }
 
 /// Returns the generated part of the document.
-fn generated(rows: &[Row], results: &Results) -> String {
+fn generate_part(rows: &[Row], results: &Results) -> String {
     let count = |word: &str| {
         rows.iter()
             .filter(|row| result(row, results) == word)
@@ -67,7 +68,7 @@ fn generated(rows: &[Row], results: &Results) -> String {
         );
         line(&mut text, format_args!("|---|---|---|---|---|"));
         for row in rows.iter().filter(|row| (*first..end).contains(&row.id)) {
-            let why = match row.proof {
+            let evidence = match row.proof {
                 Proof::Test { name, .. } => format!("`{name}`"),
                 Proof::Elsewhere { file, names } => format!("`{file}`: {}", names.join(", ")),
                 Proof::Open(reason) => reason.to_owned(),
@@ -75,7 +76,7 @@ fn generated(rows: &[Row], results: &Results) -> String {
             line(
                 &mut text,
                 format_args!(
-                    "| C-{:03} | {} | {} | {} | {why} |",
+                    "| C-{:03} | {} | {} | {} | {evidence} |",
                     row.id,
                     row.text,
                     row.strength,
@@ -92,7 +93,7 @@ fn generated(rows: &[Row], results: &Results) -> String {
 pub(crate) fn check_or_update(rows: &[Row], results: &Results) -> Result<(), String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/conformance.md");
     let document = fs::read_to_string(&path).map_err(|error| error.to_string())?;
-    let current = rewritten(&document, &generated(rows, results))
+    let current = replace_generated_part(&document, &generate_part(rows, results))
         .ok_or("docs/conformance.md has lost its marks")?;
     if document == current {
         Ok(())
@@ -103,8 +104,8 @@ pub(crate) fn check_or_update(rows: &[Row], results: &Results) -> Result<(), Str
     }
 }
 
-/// Returns the document with an updated generated part, or `None` if the marks are missing.
-fn rewritten(document: &str, part: &str) -> Option<String> {
+/// Returns the document with an updated generated part, or `None` if the `BEGIN` or `END` marker is missing.
+fn replace_generated_part(document: &str, part: &str) -> Option<String> {
     let (before, rest) = document.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
     Some(format!("{before}{BEGIN}{part}{END}{after}"))

@@ -19,7 +19,10 @@ pub(crate) struct Response {
 impl Response {
     /// Returns the first header with this name, which must be in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let found = self.headers.iter().find(|(known, _)| known == name);
+        let found = self
+            .headers
+            .iter()
+            .find(|(header_name, _)| header_name == name);
         found.map(|(_, value)| value.as_str())
     }
 }
@@ -28,29 +31,31 @@ impl Response {
 pub(crate) struct Http {
     pub(crate) stream: TcpStream,
     /// Data that was received but not used yet.
-    pub(crate) rest: Vec<u8>,
+    pub(crate) unread: Vec<u8>,
 }
 
 impl Http {
     /// Opens a connection.
     pub(crate) fn connect(address: SocketAddr) -> Http {
-        let stream = TcpStream::connect(address).expect("a connection");
+        let stream = TcpStream::connect(address).expect("the server should accept");
         stream
             .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a valid timeout");
+            .expect("the timeout should be set");
         stream
             .set_write_timeout(Some(WAIT_TIMEOUT))
-            .expect("a valid timeout");
-        stream.set_nodelay(true).expect("TCP_NODELAY is set");
+            .expect("the timeout should be set");
+        stream.set_nodelay(true).expect("TCP_NODELAY should be set");
         Http {
             stream,
-            rest: Vec::new(),
+            unread: Vec::new(),
         }
     }
 
     /// Sends bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).expect("bytes written");
+        self.stream
+            .write_all(bytes)
+            .expect("the write should succeed");
     }
 
     /// Sends bytes. Returns false if the server has closed the connection.
@@ -86,24 +91,27 @@ impl Http {
         if response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if let Some(length) = response.header("content-length") {
-            let length = length.parse().expect("a numeric Content-Length");
+            let length = length.parse().expect("Content-Length should be a number");
             response.body = self.read_exactly(length);
         } else if status >= 200 && status != 204 {
             while self.fill() {}
-            response.body = std::mem::take(&mut self.rest);
+            response.body = std::mem::take(&mut self.unread);
         }
         Some(response)
     }
 
     /// Reads a response.
     pub(crate) fn response(&mut self) -> Response {
-        self.try_response().expect("a response")
+        self.try_response().expect("the server should respond")
     }
 
     /// Reads the status line and the headers.
     pub(crate) fn try_head(&mut self) -> Option<(u16, Vec<(String, String)>)> {
         let end = loop {
-            let found = self.rest.windows(4).position(|four| four == b"\r\n\r\n");
+            let found = self
+                .unread
+                .windows(4)
+                .position(|window| window == b"\r\n\r\n");
             if let Some(end) = found {
                 break end;
             }
@@ -111,7 +119,8 @@ impl Http {
                 return None;
             }
         };
-        let head = String::from_utf8(self.rest.drain(..end + 4).collect()).expect("valid UTF-8");
+        let head = String::from_utf8(self.unread.drain(..end + 4).collect())
+            .expect("the bytes should be UTF-8");
         let mut lines = head.trim_end().split("\r\n");
         let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
         let headers = lines
@@ -123,17 +132,18 @@ impl Http {
 
     /// Reads this number of bytes.
     pub(crate) fn read_exactly(&mut self, length: usize) -> Vec<u8> {
-        while self.rest.len() < length {
+        while self.unread.len() < length {
             assert!(self.fill(), "the connection ended inside a body");
         }
-        self.rest.drain(..length).collect()
+        self.unread.drain(..length).collect()
     }
 
     fn chunks(&mut self) -> Vec<u8> {
         let mut body = Vec::new();
         loop {
             let line = self.line();
-            let length = usize::from_str_radix(line.trim(), 16).expect("a chunk length");
+            let length =
+                usize::from_str_radix(line.trim(), 16).expect("the chunk length should be hex");
             body.extend(self.read_exactly(length));
             self.line();
             if length == 0 {
@@ -144,29 +154,29 @@ impl Http {
 
     fn line(&mut self) -> String {
         loop {
-            if let Some(end) = self.rest.windows(2).position(|two| two == b"\r\n") {
-                let line = self.rest.drain(..end + 2).collect();
-                return String::from_utf8(line).expect("valid UTF-8");
+            if let Some(end) = self.unread.windows(2).position(|window| window == b"\r\n") {
+                let line = self.unread.drain(..end + 2).collect();
+                return String::from_utf8(line).expect("the bytes should be UTF-8");
             }
             assert!(self.fill(), "the connection ended inside a line");
         }
     }
 
-    /// Reads more data. Returns false if the connection has ended, regularly or not.
+    /// Reads more data into `unread`. Returns `false` if the connection was closed or failed.
     pub(crate) fn fill(&mut self) -> bool {
         let mut buffer = [0_u8; 16 * 1024];
         loop {
             match self.stream.read(&mut buffer) {
                 Ok(0) => return false,
                 Ok(count) => {
-                    self.rest.extend_from_slice(&buffer[..count]);
+                    self.unread.extend_from_slice(&buffer[..count]);
                     return true;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error)
                     if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
                 {
-                    panic!("nothing came within {WAIT_TIMEOUT:?}")
+                    panic!("no data arrived within {WAIT_TIMEOUT:?}")
                 }
                 Err(_) => return false,
             }
@@ -177,7 +187,7 @@ impl Http {
     pub(crate) fn shutdown_write(&self) {
         self.stream
             .shutdown(Shutdown::Write)
-            .expect("shutdown succeeds");
+            .expect("the shutdown should succeed");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Conformance tests: send raw bytes to the running program, with one test for each proved checklist row.
+//! OpAMP conformance tests, which send raw bytes to a running server. Each requirement is a row of a checklist, and
+//! each test proves one row.
 //!
 //! `docs/conformance.md` lists for every row the test that proves it, or the reason why it is open. If
 //! `AMPORA_REWRITE` is set, the document is updated with the results.
@@ -8,15 +9,15 @@ mod bomb;
 mod deadline;
 mod document;
 mod http;
+mod invariants;
 mod messages;
 mod row;
 mod rows;
-mod secure;
 mod server;
 #[path = "../support/node.rs"]
 #[expect(dead_code, reason = "each suite uses a part of the shared code")]
 mod support;
-mod watch;
+mod tls;
 mod ws;
 
 use std::collections::BTreeMap;
@@ -42,24 +43,24 @@ fn main() -> ExitCode {
     row::check(&rows);
     let results = Arc::new(Mutex::new(Results::new()));
     let mut trials: Vec<Trial> = rows.iter().filter_map(|row| trial(row, &results)).collect();
-    let beyond = rows::BEYOND
+    let extra_tests = rows::EXTRA_TESTS
         .iter()
-        .chain(rows::FLOODS)
-        .chain(rows::FORGOTTEN)
-        .chain(rows::NEWCOMERS);
-    trials.extend(beyond.map(|(name, run)| recorded(name, *run, &results)));
+        .chain(rows::FLOOD_TESTS)
+        .chain(rows::FORGOTTEN_AGENT_TESTS)
+        .chain(rows::NEW_AGENT_TESTS);
+    trials.extend(extra_tests.map(|(name, run)| recording_trial(name, *run, &results)));
     args.test_threads = args.test_threads.or(Some(PARALLEL_TESTS));
     let conclusion = libtest_mimic::run(&args, trials);
     server::stop_shared();
     if args.list {
         return conclusion.exit_code();
     }
-    let results = std::mem::take(&mut *results.lock().expect("an unpoisoned lock"));
+    let results = std::mem::take(&mut *results.lock().expect("the lock should not be poisoned"));
     print!("{}", document::table(&rows, &results));
     match document::check_or_update(&rows, &results) {
         Ok(()) => conclusion.exit_code(),
-        Err(complaint) => {
-            println!("{complaint}");
+        Err(error) => {
+            println!("{error}");
             ExitCode::FAILURE
         }
     }
@@ -67,18 +68,19 @@ fn main() -> ExitCode {
 
 fn trial(row: &Row, results: &Arc<Mutex<Results>>) -> Option<Trial> {
     match row.proof {
-        Proof::Test { name, run } => Some(recorded(name, run, results)),
+        Proof::Test { name, run } => Some(recording_trial(name, run, results)),
         Proof::Elsewhere { .. } | Proof::Open(_) => None,
     }
 }
 
-fn recorded(name: &'static str, run: fn(), results: &Arc<Mutex<Results>>) -> Trial {
+/// Wraps a test so that it records in `results` whether it passed.
+fn recording_trial(name: &'static str, run: fn(), results: &Arc<Mutex<Results>>) -> Trial {
     let results = results.clone();
     Trial::test(name, move || {
         let outcome = catch_unwind(AssertUnwindSafe(run));
         results
             .lock()
-            .expect("an unpoisoned lock")
+            .expect("the lock should not be poisoned")
             .insert(name, outcome.is_ok());
         match outcome {
             Ok(()) => Ok(()),

@@ -1,4 +1,5 @@
-//! A row of the checklist: the requirement, its strength, and its proof.
+//! A row of the conformance checklist: a requirement, its strength (such as MUST or SHOULD), and the test that proves
+//! it.
 
 use std::fs;
 use std::path::Path;
@@ -135,7 +136,7 @@ pub(crate) fn check(rows: &[Row]) {
             }
             Proof::Elsewhere { file, names } => {
                 let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-                let text = fs::read_to_string(path).expect("the file of the other suite exists");
+                let text = fs::read_to_string(path).expect("the test file should exist");
                 for name in names {
                     assert!(text.contains(name), "{file} has no {name}");
                 }

@@ -1,4 +1,4 @@
-//! Runs the real program with a data directory of its own and on free ports, and queries its REST API and metrics.
+//! Runs the `ampora` binary with a temporary data directory and free ports, and queries its REST API and metrics.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ use crate::support::{self, Node};
 /// The files of a configuration: name, content type and body.
 pub(crate) type Files<'a> = [(&'a str, &'a str, &'a [u8])];
 
-/// A node.
+/// A running Ampora node.
 pub(crate) struct Server {
     node: Node,
     directory: Arc<TempDir>,
@@ -39,7 +39,7 @@ pub(crate) fn shared() -> Arc<Server> {
 }
 
 /// Returns a shared server with a small limit for messages in both directions.
-pub(crate) fn small() -> Arc<Server> {
+pub(crate) fn with_small_limit() -> Arc<Server> {
     shared_with("small", &["opamp.max_message_bytes=65536"])
 }
 
@@ -49,17 +49,17 @@ pub(crate) fn with_short_timeouts() -> Arc<Server> {
         "opamp.heartbeat_window_seconds=2",
         "opamp.ping_interval_seconds=1",
     ];
-    shared_with("brisk", &settings)
+    shared_with("short timeouts", &settings)
 }
 
-/// Returns a shared server with the limit that the specification recommends.
-pub(crate) fn large() -> Arc<Server> {
+/// Returns a shared server with the message size limit that the specification recommends.
+pub(crate) fn with_large_limit() -> Arc<Server> {
     shared_with("large", &["opamp.max_message_bytes=67108864"])
 }
 
 /// Returns a shared server that requires enrollment tokens.
 pub(crate) fn with_token_auth() -> Arc<Server> {
-    shared_with("guarded", &["opamp.auth=token"])
+    shared_with("token auth", &["opamp.auth=token"])
 }
 
 fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
@@ -81,7 +81,7 @@ pub(crate) fn stop_shared() {
 impl Server {
     /// Starts a node with an empty directory.
     pub(crate) fn start(settings: &[&str]) -> Server {
-        let directory = Arc::new(TempDir::new().expect("a directory"));
+        let directory = Arc::new(TempDir::new().expect("a temporary directory should be created"));
         let settings = settings.iter().map(|text| (*text).to_owned()).collect();
         Server::start_in(directory, settings)
     }
@@ -103,7 +103,10 @@ impl Server {
             args.extend(["--set", setting]);
         }
         let node = support::start_in(directory.path(), &args);
-        let admin = node.admin_url.strip_prefix("http://").expect("a URL");
+        let admin = node
+            .admin_url
+            .strip_prefix("http://")
+            .expect("the URL should be valid");
         Server {
             opamp: node.opamp_addr,
             admin: admin.parse().expect("an address"),
@@ -114,7 +117,7 @@ impl Server {
         }
     }
 
-    /// The path for agents.
+    /// The URL path of the OpAMP endpoint.
     pub(crate) const PATH: &str = "/v1/opamp";
 
     /// Returns the output of the node.
@@ -193,29 +196,34 @@ impl Server {
     }
 
     /// Waits until an agent has the expected state in the REST API and returns it.
-    pub(crate) fn agent(&self, what: &str, uid: Uuid, condition: impl Fn(&Value) -> bool) -> Value {
-        self.agent_resource(what, uid, "", condition)
+    pub(crate) fn wait_for_agent(
+        &self,
+        description: &str,
+        uid: Uuid,
+        condition: impl Fn(&Value) -> bool,
+    ) -> Value {
+        self.wait_for_resource(description, uid, "", condition)
     }
 
     /// Waits until a resource below an agent, such as `/health`, has the expected state and returns it.
-    pub(crate) fn agent_resource(
+    pub(crate) fn wait_for_resource(
         &self,
-        what: &str,
+        description: &str,
         uid: Uuid,
         subpath: &str,
         condition: impl Fn(&Value) -> bool,
     ) -> Value {
         let path = format!("/agents/{uid}{subpath}");
-        let mut seen = Value::Null;
+        let mut last_response = Value::Null;
         let wait = std::panic::AssertUnwindSafe(|| {
-            until(what, || {
+            until(description, || {
                 let (status, response) = self.request("GET", &path, &Value::Null);
-                seen = response;
-                (status == 200 && condition(&seen)).then(|| seen.clone())
+                last_response = response;
+                (status == 200 && condition(&last_response)).then(|| last_response.clone())
             })
         });
         std::panic::catch_unwind(wait)
-            .unwrap_or_else(|_| panic!("{what} did not happen; last seen: {seen}"))
+            .unwrap_or_else(|_| panic!("{description} did not happen; last seen: {last_response}"))
     }
 
     /// Returns whether the agent has a record.
@@ -225,8 +233,8 @@ impl Server {
             == 200
     }
 
-    /// Creates a version. Returns its number and its hash.
-    pub(crate) fn version(&self, name: &str, files: &Files<'_>) -> (u64, Vec<u8>) {
+    /// Creates a version of the configuration `name`. Returns its number and its hash.
+    pub(crate) fn create_version(&self, name: &str, files: &Files<'_>) -> (u64, Vec<u8>) {
         use base64::Engine;
         use base64::engine::general_purpose::STANDARD;
         let files: Vec<Value> = files
@@ -243,15 +251,25 @@ impl Server {
             &request_body,
         );
         assert!(matches!(status, 200 | 201), "{status}: {created}");
-        let hash = hex::decode(created["hash"].as_str().expect("a hash")).expect("hex");
-        (created["version"].as_u64().expect("a number"), hash)
+        let hash = hex::decode(
+            created["hash"]
+                .as_str()
+                .expect("the hash should be a string"),
+        )
+        .expect("the hash should be hexadecimal");
+        (
+            created["version"]
+                .as_u64()
+                .expect("the value should be a number"),
+            hash,
+        )
     }
 
-    /// Assigns files to the agents with this value of the label `conf`. Returns the hash.
+    /// Assigns a configuration with these files to the agents whose `conf` label is `label`. Returns its hash.
     pub(crate) fn assign(&self, label: &str, files: &Files<'_>) -> Vec<u8> {
-        let (version, hash) = self.version(label, files);
+        let (version, hash) = self.create_version(label, files);
         let configuration = json!({"name": label, "version": version});
-        self.group(
+        self.put_group(
             label,
             &json!({"selector": format!("conf={label}"), "configuration": configuration}),
         );
@@ -265,7 +283,7 @@ impl Server {
 
     /// Creates or changes a group. Its configuration is offered to all agents at once unless `body` sets another
     /// pace.
-    pub(crate) fn group(&self, name: &str, body: &Value) {
+    pub(crate) fn put_group(&self, name: &str, body: &Value) {
         let mut body = body.clone();
         if body.get("pace").is_none() {
             body["pace"] = json!("all-at-once");
@@ -275,7 +293,7 @@ impl Server {
     }
 
     /// Creates an enrollment token. Returns its ID and its text.
-    pub(crate) fn enrollment_token(&self, body: &Value) -> (String, String) {
+    pub(crate) fn create_enrollment_token(&self, body: &Value) -> (String, String) {
         let mut body = body.clone();
         body["name"] = json!("conformance");
         let (status, created) = self.request("POST", "/enrollment-tokens", &body);
@@ -312,11 +330,13 @@ impl Server {
                 .is_some_and(|rest| rest.starts_with(' '))
         });
         let value = line.and_then(|line| line.rsplit(' ').next());
-        value.map_or(0.0, |value| value.parse().expect("a number"))
+        value.map_or(0.0, |value| {
+            value.parse().expect("the value should be a number")
+        })
     }
 
     /// Returns how many messages were rejected for a reason.
-    pub(crate) fn rejected(&self, reason: &str) -> f64 {
+    pub(crate) fn rejected_count(&self, reason: &str) -> f64 {
         self.metric(&format!(
             "ampora_opamp_frames_rejected_total{{reason=\"{reason}\"}}"
         ))

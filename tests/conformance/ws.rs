@@ -1,6 +1,6 @@
 //! A raw WebSocket client that can send any frame, fragment, mask, close code or extension, and reads single frames.
 //!
-//! It only answers pings while it reads messages.
+//! The client answers pings only while a test is reading messages.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use ampora_proto::wire::ServerToAgent;
 use prost::Message;
 
 use crate::http::Http;
-use crate::watch;
+use crate::invariants;
 
 pub(crate) const CONTINUATION: u8 = 0x0;
 pub(crate) const TEXT: u8 = 0x1;
@@ -17,7 +17,7 @@ pub(crate) const CLOSE: u8 = 0x8;
 pub(crate) const PING: u8 = 0x9;
 pub(crate) const PONG: u8 = 0xA;
 
-/// A frame of the server.
+/// A frame received from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     /// The FIN bit: whether this is the last frame of its message.
@@ -34,7 +34,7 @@ pub(crate) enum End {
     /// With a Close frame and this code, or 1005 if it had none.
     Close(u16),
     /// Without a Close frame.
-    Cut,
+    Dropped,
 }
 
 /// An open WebSocket.
@@ -86,50 +86,50 @@ impl Ws {
     }
 
     /// Sends a frame with this first byte. Returns false if the server has closed the connection.
-    pub(crate) fn try_send(&mut self, first: u8, payload: &[u8]) -> bool {
-        self.http.try_send(&frame(first, payload, true))
+    pub(crate) fn try_send(&mut self, first_byte: u8, payload: &[u8]) -> bool {
+        self.http.try_send(&frame(first_byte, payload, true))
     }
 
     /// Sends a message in one binary frame: the header byte and the body.
     pub(crate) fn send_body(&mut self, body: &[u8]) {
-        self.send(BINARY, &framed(body));
+        self.send(BINARY, &with_header(body));
     }
 
     /// Reads a frame, or returns `None` if the connection has ended.
     pub(crate) fn frame(&mut self) -> Option<Frame> {
-        while self.http.rest.len() < 2 {
+        while self.http.unread.len() < 2 {
             if !self.http.fill() {
                 return None;
             }
         }
-        let (first, second) = (self.http.rest[0], self.http.rest[1]);
-        assert_eq!(second & 0x80, 0, "a server does not mask");
-        let extended = match second {
+        let (first_byte, second_byte) = (self.http.unread[0], self.http.unread[1]);
+        assert_eq!(second_byte & 0x80, 0, "a server does not mask");
+        let length_bytes = match second_byte {
             126 => 2,
             127 => 8,
             _ => 0,
         };
-        while self.http.rest.len() < 2 + extended {
+        while self.http.unread.len() < 2 + length_bytes {
             if !self.http.fill() {
                 return None;
             }
         }
-        let number = &self.http.rest[2..2 + extended];
-        let long = number
+        let length_field = &self.http.unread[2..2 + length_bytes];
+        let extended_length = length_field
             .iter()
             .fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte));
-        let length = if extended == 0 {
-            usize::from(second)
+        let length = if length_bytes == 0 {
+            usize::from(second_byte)
         } else {
-            long
+            extended_length
         };
-        self.http.rest.drain(..2 + extended);
+        self.http.unread.drain(..2 + length_bytes);
         let payload = self.http.read_exactly(length);
-        watch::frame(first, &payload);
+        invariants::check_frame(first_byte, &payload);
         Some(Frame {
-            last: first & 0x80 != 0,
-            reserved: first & 0x70,
-            opcode: first & 0x0F,
+            last: first_byte & 0x80 != 0,
+            reserved: first_byte & 0x70,
+            opcode: first_byte & 0x0F,
             payload,
         })
     }
@@ -138,7 +138,7 @@ impl Ws {
     pub(crate) fn message(&mut self) -> ServerToAgent {
         match self.message_or_end() {
             Ok(message) => message,
-            Err(end) => panic!("instead of a message: {end:?}"),
+            Err(end) => panic!("expected a message, but the connection ended: {end:?}"),
         }
     }
 
@@ -146,13 +146,13 @@ impl Ws {
     pub(crate) fn message_or_end(&mut self) -> Result<ServerToAgent, End> {
         loop {
             let Some(frame) = self.frame() else {
-                return Err(End::Cut);
+                return Err(End::Dropped);
             };
             match frame.opcode {
                 BINARY => return Ok(self.finish_message(frame)),
                 PING => self.send(PONG, &frame.payload),
                 PONG => {}
-                CLOSE => return Err(End::Close(code(&frame))),
+                CLOSE => return Err(End::Close(close_code(&frame))),
                 other => panic!("opcode {other}"),
             }
         }
@@ -162,11 +162,11 @@ impl Ws {
     pub(crate) fn finish_message(&mut self, mut frame: Frame) -> ServerToAgent {
         while !frame.last {
             let next = self.frame().expect("the rest of a message");
-            assert_eq!(next.opcode, CONTINUATION, "a message is written whole");
+            assert_eq!(next.opcode, CONTINUATION, "messages are not interleaved");
             frame.payload.extend(next.payload);
             frame.last = next.last;
         }
-        read(&frame)
+        decode_message(&frame)
     }
 
     /// Sends a ping and returns the messages before its pong.
@@ -174,7 +174,7 @@ impl Ws {
         self.send(PING, b"drain");
         let mut messages = Vec::new();
         loop {
-            let frame = self.frame().expect("a pong");
+            let frame = self.frame().expect("a pong should arrive");
             match frame.opcode {
                 BINARY => messages.push(self.finish_message(frame)),
                 PING => self.send(PONG, &frame.payload),
@@ -195,31 +195,39 @@ impl Ws {
     }
 }
 
-/// Returns a message with its header byte.
-pub(crate) fn framed(body: &[u8]) -> Vec<u8> {
+/// Prepends the OpAMP header byte to an encoded message.
+pub(crate) fn with_header(body: &[u8]) -> Vec<u8> {
     [&[0], body].concat()
 }
 
 /// Returns a client frame with this first byte.
-pub(crate) fn frame(first: u8, payload: &[u8], masked: bool) -> Vec<u8> {
+pub(crate) fn frame(first_byte: u8, payload: &[u8], masked: bool) -> Vec<u8> {
     const KEY: [u8; 4] = [0x3A, 0xC5, 0x0F, 0x96];
     let mask = if masked { 0x80 } else { 0 };
-    let mut bytes = vec![first];
+    let mut bytes = vec![first_byte];
     match payload.len() {
         length @ 0..126 => bytes.push(mask | u8::try_from(length).expect("fits in 7 bits")),
         length @ 126..0x1_0000 => {
             bytes.push(mask | 126);
-            bytes.extend_from_slice(&u16::try_from(length).expect("16 bits").to_be_bytes());
+            bytes.extend_from_slice(
+                &u16::try_from(length)
+                    .expect("fits in 16 bits")
+                    .to_be_bytes(),
+            );
         }
         length => {
             bytes.push(mask | 127);
-            bytes.extend_from_slice(&u64::try_from(length).expect("64 bits").to_be_bytes());
+            bytes.extend_from_slice(
+                &u64::try_from(length)
+                    .expect("fits in 64 bits")
+                    .to_be_bytes(),
+            );
         }
     }
     if masked {
         bytes.extend_from_slice(&KEY);
-        let mixed = payload.iter().zip(KEY.iter().cycle());
-        bytes.extend(mixed.map(|(byte, key)| byte ^ key));
+        let pairs = payload.iter().zip(KEY.iter().cycle());
+        bytes.extend(pairs.map(|(byte, key)| byte ^ key));
     } else {
         bytes.extend_from_slice(payload);
     }
@@ -227,19 +235,22 @@ pub(crate) fn frame(first: u8, payload: &[u8], masked: bool) -> Vec<u8> {
 }
 
 /// Returns the code of a Close frame.
-pub(crate) fn code(frame: &Frame) -> u16 {
+pub(crate) fn close_code(frame: &Frame) -> u16 {
     match frame.payload.get(..2) {
-        Some(two) => u16::from_be_bytes([two[0], two[1]]),
+        Some(bytes) => u16::from_be_bytes([bytes[0], bytes[1]]),
         None => 1005,
     }
 }
 
 /// Decodes a message of the server.
-pub(crate) fn read(frame: &Frame) -> ServerToAgent {
-    assert!(frame.last && frame.reserved == 0, "one whole plain frame");
+pub(crate) fn decode_message(frame: &Frame) -> ServerToAgent {
+    assert!(
+        frame.last && frame.reserved == 0,
+        "expected one unfragmented, uncompressed frame"
+    );
     let (header, body) = frame.payload.split_first().expect("a header byte");
     assert_eq!(*header, 0, "the header is one zero byte");
     let message = ServerToAgent::decode(body).expect("a ServerToAgent");
-    watch::message(&message, body);
+    invariants::check_message(&message, body);
     message
 }

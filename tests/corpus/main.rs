@@ -1,5 +1,5 @@
-//! Runs the stored inputs of every fuzz target (`tests/fuzz`) in a normal build, so that each change is checked with
-//! them within seconds.
+//! Replays the stored inputs of every fuzz target (`tests/fuzz`) in a normal build, so that they serve as fast
+//! regression tests.
 //!
 //! `make fuzz` searches for new inputs.
 
@@ -18,7 +18,7 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-// The target imports the loader under this name, because the fuzz build compiles it without the rest of the crate.
+// `config_target` imports `crate::config`, because its fuzz build compiles that module without the rest of Ampora.
 use ampora::config;
 
 #[test]

@@ -1,6 +1,6 @@
-//! Data directories that cannot be used.
+//! Starts the server with data directories that it cannot use.
 //!
-//! The error explains what to do, and the directory stays unchanged.
+//! The error must explain what to do, and the directory must stay unchanged.
 
 use std::fs;
 
@@ -8,17 +8,17 @@ use super::process::{Process, program, run_to_exit, serve_args};
 
 #[tokio::test]
 async fn a_directory_in_use_is_refused() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temporary directory should be created");
     let data = home.path().join("data");
     let mut first = Process::spawn(home.path(), &data);
     let api = first.ready().await;
-    let (status, printed) = run_to_exit(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{printed}");
-    assert!(printed.contains("in use by another process"), "{printed}");
-    assert!(printed.contains(&first.id().to_string()), "{printed}");
+    let (status, stderr) = run_to_exit(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("in use by another process"), "{stderr}");
+    assert!(stderr.contains(&first.id().to_string()), "{stderr}");
     assert!(
-        printed.contains("stop it, or use another node.data_dir"),
-        "{printed}"
+        stderr.contains("stop it, or use another node.data_dir"),
+        "{stderr}"
     );
     let (status, _) = api.get("/health/ready").await;
     assert!(status.is_success(), "the first process continues");
@@ -26,23 +26,25 @@ async fn a_directory_in_use_is_refused() {
 
 #[test]
 fn a_foreign_or_newer_directory_is_refused() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temporary directory should be created");
     let data = home.path().join("data");
-    fs::create_dir(&data).expect("it can be created");
+    fs::create_dir(&data).expect("the directory should be created");
     fs::write(data.join("thesis.txt"), "years of work").expect("the write succeeds");
-    let (status, printed) = run_to_exit(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{printed}");
+    let (status, stderr) = run_to_exit(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{stderr}");
     assert!(
-        printed.contains("use an empty directory as node.data_dir"),
-        "{printed}"
+        stderr.contains("use an empty directory as node.data_dir"),
+        "{stderr}"
     );
     fs::write(data.join("format"), "ampora data 99\n").expect("the write succeeds");
-    let (status, printed) = run_to_exit(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{printed}");
+    let (status, stderr) = run_to_exit(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{stderr}");
     assert!(
-        printed.contains("format 99") && printed.contains("use a newer ampora"),
-        "{printed}"
+        stderr.contains("format 99") && stderr.contains("use a newer ampora"),
+        "{stderr}"
     );
-    let left = fs::read_dir(&data).expect("read").count();
-    assert_eq!(left, 2, "the directory is unchanged");
+    let file_count = fs::read_dir(&data)
+        .expect("the directory should be readable")
+        .count();
+    assert_eq!(file_count, 2, "the directory is unchanged");
 }

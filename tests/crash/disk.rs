@@ -1,7 +1,7 @@
-//! A real file system that fills up.
+//! Runs the server on a real file system that fills up.
 //!
 //! Changes are rejected before the disk is full, and accepted again when there is space. If a write fails
-//! nevertheless, the process ends, and the next one has everything that was acknowledged.
+//! nevertheless, the process ends, and after a restart it has everything that was acknowledged.
 //!
 //! Each test mounts a small tmpfs in a mount namespace of its own, which requires root.
 
@@ -17,40 +17,46 @@ use serde_json::Value;
 
 use super::process::{Api, Process, eventually, program, run_to_exit, serve_args, status_and_json};
 
-/// Size of the file system. The watermark is a tenth of it.
+/// Size of the file system. The server rejects changes when less than a tenth of it (the watermark) is free.
 const DISK_BYTES: u64 = 96 * 1024 * 1024;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A file system of its own. A separate process keeps the mount namespace open.
+/// A small tmpfs in a private mount namespace. A separate process keeps the mount namespace open.
 pub(crate) struct Disk {
-    holder: Child,
+    namespace_holder: Child,
     home: tempfile::TempDir,
 }
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let home = tempfile::tempdir().expect("a directory");
+        let home = tempfile::tempdir().expect("a temporary directory should be created");
         let data = home.path().join("data");
-        fs::create_dir(&data).expect("it can be created");
+        fs::create_dir(&data).expect("the data directory should be created");
         let mount = format!(
             "mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && echo mounted && exec sleep 600",
             data.display()
         );
-        let mut holder = Command::new("unshare")
+        let mut namespace_holder = Command::new("unshare")
             .args(["-m", "sh", "-c", &mount])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = holder.stdout.as_mut().expect("piped");
+        let out = namespace_holder
+            .stdout
+            .as_mut()
+            .expect("stdout should be piped");
         let mounted = std::io::Read::read_exact(out, &mut printed);
         assert!(
             mounted.is_ok() && printed == *b"mounted\n",
             "no tmpfs could be mounted: this test requires root"
         );
-        Self { holder, home }
+        Self {
+            namespace_holder,
+            home,
+        }
     }
 
     /// Returns the path of the data directory inside the mount namespace.
@@ -60,12 +66,12 @@ impl Disk {
 
     /// Returns the path of the same directory from the point of view of this process.
     pub(crate) fn path_from_outside(&self) -> PathBuf {
-        let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
+        let root = PathBuf::from(format!("/proc/{}/root", self.namespace_holder.id()));
         root.join(self.data().strip_prefix("/").expect("an absolute path"))
     }
 
-    fn enter(&self) -> Vec<String> {
-        let namespace = format!("--mount=/proc/{}/ns/mnt", self.holder.id());
+    fn nsenter_args(&self) -> Vec<String> {
+        let namespace = format!("--mount=/proc/{}/ns/mnt", self.namespace_holder.id());
         let mut args = vec![namespace, program().to_owned()];
         args.extend(serve_args(&self.data()));
         args
@@ -73,8 +79,8 @@ impl Disk {
 
     fn start(&self) -> Process {
         let mut command = Command::new("nsenter");
-        command.args(self.enter());
-        Process::of(command, self.home.path(), &self.data())
+        command.args(self.nsenter_args());
+        Process::from_command(command, self.home.path(), &self.data())
     }
 
     async fn ready(&self) -> (Process, Api) {
@@ -93,33 +99,33 @@ impl Disk {
         self.path_from_outside().join("filler")
     }
 
-    /// Fills the disk in one step, so that only `left` bytes stay free.
-    pub(crate) fn fill(&self, left: u64) {
+    /// Fills the disk in one step, so that only `remaining` bytes stay free.
+    pub(crate) fn fill(&self, remaining: u64) {
         let file = fs::File::options()
             .create(true)
             .append(true)
             .open(self.filler());
-        let file = file.expect("it can be created");
-        // other processes may write at the same time, so less than `left` may remain
-        while self.free_bytes() > left {
+        let file = file.expect("the filler file should open");
+        // other processes may write at the same time, so less than `remaining` may remain
+        while self.free_bytes() > remaining {
             let size = file.metadata().expect("the file can be queried").len();
             let flags = rustix::fs::FallocateFlags::empty();
-            let more = self.free_bytes().saturating_sub(left) / 4096 * 4096;
-            if more == 0 || rustix::fs::fallocate(&file, flags, size, more).is_err() {
+            let additional = self.free_bytes().saturating_sub(remaining) / 4096 * 4096;
+            if additional == 0 || rustix::fs::fallocate(&file, flags, size, additional).is_err() {
                 return;
             }
         }
     }
 
     fn remove_filler(&self) {
-        fs::remove_file(self.filler()).expect("it exists");
+        fs::remove_file(self.filler()).expect("the filler file should exist");
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        drop(self.holder.kill());
-        drop(self.holder.wait());
+        drop(self.namespace_holder.kill());
+        drop(self.namespace_holder.wait());
     }
 }
 
@@ -129,7 +135,7 @@ fn body(n: usize, bytes: usize) -> Vec<u8> {
     body
 }
 
-async fn put(api: &Api, n: usize, bytes: usize) -> Option<StatusCode> {
+async fn create_config(api: &Api, n: usize, bytes: usize) -> Option<StatusCode> {
     let name = format!("c{n}");
     let response = api.version(&name, body(n, bytes)).send().await.ok()?;
     let status = response.status();
@@ -144,7 +150,7 @@ async fn has_config(api: &Api, n: usize, bytes: usize) -> bool {
     found["files"][0]["body"].as_str().map(str::as_bytes) == Some(&body(n, bytes)[..])
 }
 
-async fn storage(api: &Api) -> (String, String) {
+async fn storage_status(api: &Api) -> (String, String) {
     let (_, ready) = api.get("/health/ready").await;
     let part = &ready["parts"]["storage"];
     let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
@@ -155,8 +161,11 @@ async fn storage(api: &Api) -> (String, String) {
 async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
     let disk = Disk::new();
     let (mut process, api) = disk.ready().await;
-    assert_eq!(put(&api, 1, 100_000).await, Some(StatusCode::CREATED));
-    assert_eq!(storage(&api).await.0, "ok");
+    assert_eq!(
+        create_config(&api, 1, 100_000).await,
+        Some(StatusCode::CREATED)
+    );
+    assert_eq!(storage_status(&api).await.0, "ok");
     disk.fill(DISK_BYTES / 20);
     let refused = api
         .version("c2", body(2, 100))
@@ -170,19 +179,19 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     assert_eq!(problem["may_have_taken_effect"], "no");
     let detail = problem["detail"].as_str().unwrap_or_default();
     assert!(detail.contains("disk is almost full"), "{problem}");
-    let (state, reason) = storage(&api).await;
+    let (state, reason) = storage_status(&api).await;
     assert_eq!(state, "degraded");
     assert!(reason.contains("disk is almost full"), "{reason}");
     assert!(has_config(&api, 1, 100_000).await, "reads still work");
     let (status, _) = api.get("/api/v1/configurations/c2").await;
     assert_eq!(status, StatusCode::NOT_FOUND, "the change was rejected");
     disk.remove_filler();
-    assert_eq!(put(&api, 2, 100).await, Some(StatusCode::CREATED));
-    assert_eq!(storage(&api).await.0, "ok");
-    assert!(process.ended().is_none());
+    assert_eq!(create_config(&api, 2, 100).await, Some(StatusCode::CREATED));
+    assert_eq!(storage_status(&api).await.0, "ok");
+    assert!(process.exit_status().is_none());
     process.kill();
     disk.fill(DISK_BYTES / 20);
-    let (status, printed) = run_to_exit("nsenter", &disk.enter());
+    let (status, printed) = run_to_exit("nsenter", &disk.nsenter_args());
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("free disk space before the start"),
@@ -194,16 +203,16 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
 }
 
 /// Size of each configuration that is written under load.
-const BYTES: usize = 300_000;
+const CONFIG_BYTES: usize = 300_000;
 
 /// Number of attempts, because sometimes no write is in progress when the disk becomes full.
-const TRIES: usize = 20;
+const ATTEMPTS: usize = 20;
 
 /// Writes until `stop` is set. Returns the acknowledged writes.
-async fn load(api: Api, first: usize, stop: Arc<AtomicBool>) -> Vec<usize> {
+async fn write_configs(api: Api, first: usize, stop: Arc<AtomicBool>) -> Vec<usize> {
     let mut acknowledged = Vec::new();
     for n in (first..).step_by(4) {
-        match put(&api, n, BYTES).await {
+        match create_config(&api, n, CONFIG_BYTES).await {
             Some(StatusCode::CREATED) => acknowledged.push(n),
             Some(_) => {}
             None => break,
@@ -215,10 +224,10 @@ async fn load(api: Api, first: usize, stop: Arc<AtomicBool>) -> Vec<usize> {
     acknowledged
 }
 
-/// The disk becomes full immediately, so that writes in progress fail.
+/// The disk is filled abruptly, so that writes in progress fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_write_ends_the_process_and_loses_nothing() {
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS {
         // use a new disk each time, because the load fills it
         if is_ended_by_a_full_disk(Disk::new()).await {
             return;
@@ -227,13 +236,15 @@ async fn a_failed_write_ends_the_process_and_loses_nothing() {
     panic!("no write failed on a full disk");
 }
 
-/// Returns false if no write was in progress when the disk became full, because the watermark stopped them in time.
+/// Fills the disk under load, and checks that the process exits and loses no acknowledged write.
+///
+/// Returns false if the process survived because it had already started to reject writes.
 async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     let (mut process, api) = disk.ready().await;
     let stop = Arc::new(AtomicBool::new(false));
-    let clients = (0..4).map(|first| tokio::spawn(load(api.clone(), first, stop.clone())));
+    let clients = (0..4).map(|first| tokio::spawn(write_configs(api.clone(), first, stop.clone())));
     let clients: Vec<_> = clients.collect();
-    eventually("some load", TIMEOUT, async || {
+    eventually("some writes are stored", TIMEOUT, async || {
         let request = api.request(Method::GET, "/api/v1/configurations?limit=1000");
         let found: Value = request.send().await.ok()?.json().await.ok()?;
         (found["items"].as_array()?.len() > 8).then_some(())
@@ -242,15 +253,15 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     // fill the disk in two steps: the second one is so short that a check of the watermark is unlikely to notice it
     disk.fill(DISK_BYTES / 5);
     disk.fill(0);
-    let status = ended(&mut process).await;
+    let status = wait_for_exit(&mut process).await;
     stop.store(true, Ordering::Relaxed);
     let Some(status) = status else {
         return false;
     };
     assert!(!status.success(), "{status}");
     let log = process.log();
-    let why = log.lines().find(|line| line.starts_with("ampora: "));
-    assert!(why.is_some(), "the log contains the reason: {log}");
+    let reason = log.lines().find(|line| line.starts_with("ampora: "));
+    assert!(reason.is_some(), "the log contains the reason: {log}");
     let mut acknowledged = Vec::new();
     for client in clients {
         acknowledged.extend(client.await.expect("the client ends"));
@@ -259,18 +270,21 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     disk.remove_filler();
     let (_process, api) = disk.ready().await;
     for n in acknowledged {
-        assert!(has_config(&api, n, BYTES).await, "lost c{n}");
+        assert!(has_config(&api, n, CONFIG_BYTES).await, "lost c{n}");
     }
-    assert_eq!(put(&api, 1_000_000, 100).await, Some(StatusCode::CREATED));
-    let blobs = blobs(&disk.path_from_outside());
+    assert_eq!(
+        create_config(&api, 1_000_000, 100).await,
+        Some(StatusCode::CREATED)
+    );
+    let blobs = count_blobs(&disk.path_from_outside());
     assert_eq!(blobs, 0);
     true
 }
 
 /// Returns the exit status if the process ends within five seconds, which is much longer than it normally takes.
-async fn ended(process: &mut Process) -> Option<std::process::ExitStatus> {
+async fn wait_for_exit(process: &mut Process) -> Option<std::process::ExitStatus> {
     for _ in 0..200 {
-        if let Some(status) = process.ended() {
+        if let Some(status) = process.exit_status() {
             return Some(status);
         }
         tokio::time::sleep(Duration::from_millis(25)).await;
@@ -278,6 +292,6 @@ async fn ended(process: &mut Process) -> Option<std::process::ExitStatus> {
     None
 }
 
-fn blobs(data: &Path) -> usize {
+fn count_blobs(data: &Path) -> usize {
     fs::read_dir(data.join("store/blobs")).map_or(0, Iterator::count)
 }

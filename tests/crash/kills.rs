@@ -1,6 +1,6 @@
 //! Kills the process repeatedly under load.
 //!
-//! Everything that was acknowledged must exist unchanged, and the next start must work without help.
+//! Everything that was acknowledged must exist unchanged, and the next start must work without manual repair.
 //!
 //! `AMPORA_SEED` repeats the random decisions of a run, and `AMPORA_KILLS` changes the number of kills.
 
@@ -51,15 +51,16 @@ async fn load_and_kill(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_kills_lose_nothing() {
     let seed = env_number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    let kills = usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("small");
+    let kills =
+        usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("the count should fit");
     println!("AMPORA_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temporary directory should be created");
     let data = home.path().join("data");
     let mut clients: Vec<_> = (0..CLIENTS)
         .map(|name| Client::new(name, rng.random()))
         .collect();
-    let mut starts = Vec::new();
+    let mut start_times = Vec::new();
     for round in 1..=kills {
         let mut process = Process::spawn(home.path(), &data);
         let began = Instant::now();
@@ -70,11 +71,11 @@ async fn repeated_kills_lose_nothing() {
             continue;
         }
         let api = process.ready().await;
-        starts.push(began.elapsed());
+        start_times.push(began.elapsed());
         for client in &mut clients {
             client.retry(&api).await;
-            let newest = client.results.versions.keys();
-            let rounds: BTreeSet<_> = newest.map(|(name, _)| round_of(name)).collect();
+            let version_keys = client.results.versions.keys();
+            let rounds: BTreeSet<_> = version_keys.map(|(name, _)| round_of(name)).collect();
             if let Some(last) = rounds.last() {
                 verify(&api, &client.results, *last).await;
             }
@@ -84,28 +85,28 @@ async fn repeated_kills_lose_nothing() {
     }
     let mut process = Process::spawn(home.path(), &data);
     let api = process.ready().await;
-    let mut results = (0, 0);
+    let (mut versions, mut dispatches) = (0, 0);
     for client in &mut clients {
         client.retry(&api).await;
         verify(&api, &client.results, 0).await;
-        results.0 += client.results.versions.len();
-        results.1 += client.results.dispatches.len();
+        versions += client.results.versions.len();
+        dispatches += client.results.dispatches.len();
     }
     assert_eq!(
         count_dispatches(&api).await,
-        results.1,
+        dispatches,
         "one dispatch for each key"
     );
-    starts.sort();
-    let percentile = |n: usize| starts[(starts.len() - 1) * n / 100];
+    start_times.sort();
+    let percentile = |n: usize| start_times[(start_times.len() - 1) * n / 100];
     println!(
         "{kills} kills, {} versions and {} dispatches acknowledged; a start took {:?}, at most {:?}",
-        results.0,
-        results.1,
+        versions,
+        dispatches,
         percentile(50),
         percentile(100)
     );
-    assert!(results.0 > kills, "the load was too low");
+    assert!(versions > kills, "the load was too low");
     assert!(
         percentile(50) < Duration::from_secs(5),
         "starts are slow: {:?}",
@@ -115,5 +116,5 @@ async fn repeated_kills_lose_nothing() {
 
 fn round_of(name: &str) -> usize {
     let (_, round) = name.rsplit_once('-').expect("a configuration of this test");
-    round.parse().expect("a number")
+    round.parse().expect("the value should be a number")
 }

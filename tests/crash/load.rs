@@ -31,7 +31,7 @@ impl Body {
         Self { seed, bytes }
     }
 
-    /// Returns YAML of exactly this size.
+    /// Returns the body as YAML of exactly `self.bytes` bytes.
     pub(crate) fn text(self) -> Vec<u8> {
         let mut rng = StdRng::seed_from_u64(self.seed);
         let head = format!("seed: {}\ntext: ", self.seed);
@@ -56,13 +56,13 @@ pub(crate) struct WriteResults {
     pub(crate) dispatches: BTreeMap<String, String>,
     /// The key of a dispatch without a response.
     pub(crate) pending_key: Option<String>,
-    next: u64,
+    dispatch_count: u64,
     uploads: u64,
     priority: i64,
 }
 
-/// Versions per configuration. The fleet keeps more, so all acknowledged versions must exist.
-const VERSIONS_EACH: u64 = 40;
+/// Number of versions per configuration. This is below the retention limit, so all acknowledged versions must exist.
+const VERSIONS_PER_CONFIG: u64 = 40;
 
 /// A client. It uses names that no other client uses.
 pub(crate) struct Client {
@@ -84,8 +84,8 @@ impl Client {
     pub(crate) async fn run(&mut self, api: &Api, round: usize, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
             let answered = match self.rng.random_range(0..10) {
-                0..6 => self.version(api, round).await,
-                6..9 => self.group(api).await,
+                0..6 => self.create_version(api, round).await,
+                6..9 => self.put_group(api).await,
                 _ => self.dispatch(api).await,
             };
             if answered.is_none() {
@@ -94,25 +94,30 @@ impl Client {
         }
     }
 
-    async fn version(&mut self, api: &Api, round: usize) -> Option<()> {
+    async fn create_version(&mut self, api: &Api, round: usize) -> Option<()> {
         let body = Body::random(&mut self.rng);
         let name = format!(
             "c{}-{}-{round}",
             self.name,
-            self.results.uploads / VERSIONS_EACH
+            self.results.uploads / VERSIONS_PER_CONFIG
         );
         self.results.uploads += 1;
         let response = api.version(&name, body.text()).send().await.ok()?;
         let (status, created) = complete_response(response).await?;
         assert_eq!(status, StatusCode::CREATED, "{created}");
-        let number = created["version"].as_u64().expect("a number");
-        let hash = created["hash"].as_str().expect("a hash").to_owned();
+        let number = created["version"]
+            .as_u64()
+            .expect("the value should be a number");
+        let hash = created["hash"]
+            .as_str()
+            .expect("the hash should be a string")
+            .to_owned();
         let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
         Some(())
     }
 
-    async fn group(&mut self, api: &Api) -> Option<()> {
+    async fn put_group(&mut self, api: &Api) -> Option<()> {
         let name = format!("g{}-{}", self.name, self.rng.random_range(0..5));
         self.results.priority += 1;
         let priority = self.results.priority;
@@ -131,8 +136,8 @@ impl Client {
     }
 
     async fn dispatch(&mut self, api: &Api) -> Option<()> {
-        self.results.next += 1;
-        let key = format!("d{}-{}", self.name, self.results.next);
+        self.results.dispatch_count += 1;
+        let key = format!("d{}-{}", self.name, self.results.dispatch_count);
         self.results.pending_key = Some(key.clone());
         let id = create_dispatch(api, &key).await?;
         self.results.dispatches.insert(key, id);
@@ -140,7 +145,7 @@ impl Client {
         Some(())
     }
 
-    /// Repeats the request without a response. The same key must not create a second dispatch.
+    /// Repeats the dispatch request that got no response, if any. The same key must not create a second dispatch.
     pub(crate) async fn retry(&mut self, api: &Api) {
         if let Some(key) = self.results.pending_key.take() {
             let id = create_dispatch(api, &key).await.expect("the node responds");
@@ -149,7 +154,7 @@ impl Client {
     }
 }
 
-/// Creates a dispatch for a selector without agents. It is finished immediately and remains visible.
+/// Creates a dispatch for a selector that matches no agent. The dispatch finishes immediately and remains visible.
 async fn create_dispatch(api: &Api, key: &str) -> Option<String> {
     let response = api
         .request(Method::POST, "/api/v1/dispatches")
@@ -170,11 +175,11 @@ async fn complete_response(response: reqwest::Response) -> Option<(StatusCode, V
     Some((status, serde_json::from_slice(&bytes).ok()?))
 }
 
-/// Checks everything that was acknowledged to a client since `round`.
+/// Checks that a client's acknowledged changes exist. Only versions from `round` are checked, or all if it is 0.
 pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
-    let since = format!("-{round}");
+    let round_suffix = format!("-{round}");
     for ((name, number), (body, hash)) in &results.versions {
-        if round == 0 || name.ends_with(&since) {
+        if round == 0 || name.ends_with(&round_suffix) {
             let path = format!("/api/v1/configurations/{name}/versions/{number}");
             let (status, found) = api.get(&path).await;
             assert_eq!(status, StatusCode::OK, "lost {name} {number}");
@@ -190,7 +195,9 @@ pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
         let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
         if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
             assert_eq!(status, StatusCode::OK, "lost {name}");
-            let priority = found["priority"].as_i64().expect("a number");
+            let priority = found["priority"]
+                .as_i64()
+                .expect("the value should be a number");
             assert!(
                 (*acknowledged..=*requested).contains(&priority),
                 "{name}: {priority}"

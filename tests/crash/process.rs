@@ -12,7 +12,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
 /// Time limit for a start of a debug build on a busy machine.
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -24,7 +24,7 @@ pub(crate) struct Process {
     data: PathBuf,
 }
 
-/// A client of the REST API. Clones share it.
+/// A client of the REST API. Clones share one connection pool.
 #[derive(Clone)]
 pub(crate) struct Api {
     client: reqwest::Client,
@@ -42,8 +42,11 @@ pub(crate) fn serve_args(data: &Path) -> Vec<String> {
     let data = data.to_str().expect("a UTF-8 path");
     let args = ["serve", "--data-dir", data];
     let ports = ["opamp.listen=127.0.0.1:0", "admin.listen=127.0.0.1:0"];
-    let sets = ports.iter().flat_map(|set| ["--set", set]);
-    args.into_iter().chain(sets).map(str::to_owned).collect()
+    let set_flags = ports.iter().flat_map(|set| ["--set", set]);
+    args.into_iter()
+        .chain(set_flags)
+        .map(str::to_owned)
+        .collect()
 }
 
 impl Process {
@@ -51,17 +54,17 @@ impl Process {
     pub(crate) fn spawn(home: &Path, data: &Path) -> Self {
         let mut command = Command::new(program());
         command.args(serve_args(data));
-        Self::of(command, home, data)
+        Self::from_command(command, home, data)
     }
 
     /// Starts a command that runs the program.
-    pub(crate) fn of(mut command: Command, home: &Path, data: &Path) -> Self {
+    pub(crate) fn from_command(mut command: Command, home: &Path, data: &Path) -> Self {
         let log = || {
             let opened = File::options()
                 .create(true)
                 .append(true)
                 .open(home.join("log"));
-            opened.expect("a log")
+            opened.expect("the log file should open")
         };
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().contains("AMPORA_") {
@@ -92,8 +95,10 @@ impl Process {
     }
 
     /// Returns the exit status if the process has ended.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("a child")
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child
+            .try_wait()
+            .expect("waiting for the process should succeed")
     }
 
     /// Waits until the process is ready.
@@ -106,17 +111,17 @@ impl Process {
     pub(crate) async fn ready_in(&mut self, data: &Path) -> Api {
         let began = Instant::now();
         loop {
-            if let Some(status) = self.ended() {
+            if let Some(status) = self.exit_status() {
                 panic!(
                     "the process ended with {status} during its start:\n{}",
                     self.log()
                 );
             }
-            if let Some(api) = Api::of(data, self.id()) {
+            if let Some(api) = Api::discover(data, self.id()) {
                 return api;
             }
             assert!(
-                began.elapsed() < START_WITHIN,
+                began.elapsed() < START_TIMEOUT,
                 "the process is not ready:\n{}",
                 self.log()
             );
@@ -127,7 +132,9 @@ impl Process {
     /// Kills the process and waits until it has ended.
     pub(crate) fn kill(&mut self) {
         drop(self.child.kill());
-        self.child.wait().expect("a child");
+        self.child
+            .wait()
+            .expect("waiting for the process should succeed");
     }
 }
 
@@ -148,7 +155,7 @@ fn tail(log: &str) -> String {
 /// Calls `check` until it returns a value.
 pub(crate) async fn eventually<T>(
     what: &str,
-    within: Duration,
+    timeout: Duration,
     mut check: impl AsyncFnMut() -> Option<T>,
 ) -> T {
     let began = Instant::now();
@@ -157,8 +164,8 @@ pub(crate) async fn eventually<T>(
             return found;
         }
         assert!(
-            began.elapsed() < within,
-            "{what}: not reached within {within:?}"
+            began.elapsed() < timeout,
+            "{what}: not reached within {timeout:?}"
         );
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
@@ -176,16 +183,16 @@ pub(crate) fn run_to_exit(program: impl AsRef<OsStr>, args: &[String]) -> (ExitS
 
 impl Api {
     /// Returns a client if the process `pid` has published its addresses.
-    fn of(data: &Path, pid: u32) -> Option<Self> {
-        let running = fs::read(data.join("node.json")).ok()?;
-        let running: Value = serde_json::from_slice(&running).ok()?;
-        if running["pid"] != pid {
+    fn discover(data: &Path, pid: u32) -> Option<Self> {
+        let node_info = fs::read(data.join("node.json")).ok()?;
+        let node_info: Value = serde_json::from_slice(&node_info).ok()?;
+        if node_info["pid"] != pid {
             return None;
         }
         let token = fs::read_to_string(data.join("admin.token")).ok()?;
         Some(Self {
             client: reqwest::Client::builder().no_proxy().build().ok()?,
-            url: format!("http://{}", running["admin_address"].as_str()?),
+            url: format!("http://{}", node_info["admin_address"].as_str()?),
             token: token.trim_end().to_owned(),
         })
     }
@@ -217,7 +224,7 @@ impl Api {
 /// Returns the status and the JSON of a response.
 pub(crate) async fn status_and_json(response: Response) -> (StatusCode, Value) {
     let status = response.status();
-    let bytes = response.bytes().await.expect("a whole answer");
+    let bytes = response.bytes().await.expect("the body should be readable");
     (
         status,
         serde_json::from_slice(&bytes).unwrap_or(Value::Null),

@@ -14,12 +14,13 @@ pub(super) const MINIMAL: &str = "--set image.repository=ampora,admin.insecure=t
 /// The arguments that enable every part of the chart.
 pub(super) const EVERYTHING: &str = "--values tests/deploy/everything.yaml";
 
-fn helm(verb: &str, values: &str) -> Result<String, String> {
+fn helm(subcommand: &str, values: &str) -> Result<String, String> {
     static HELM: LazyLock<String> = LazyLock::new(|| {
         output(&mut Command::new(source("tests/deploy/helm/build.sh"))).expect("Helm is built")
     });
-    let line =
-        format!("{verb} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}");
+    let line = format!(
+        "{subcommand} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}"
+    );
     output(
         Command::new(HELM.trim())
             .current_dir(source(""))
@@ -32,11 +33,11 @@ pub(super) struct Release(Vec<Value>);
 
 impl Release {
     pub(super) fn render(values: &str) -> Self {
-        let rendered = helm("template prod", values).expect("valid values");
+        let rendered = helm("template prod", values).expect("the chart should render");
         let documents = yaml_serde::Deserializer::from_str(&rendered);
         Self(
             documents
-                .map(|document| Value::deserialize(document).expect("YAML"))
+                .map(|document| Value::deserialize(document).expect("Helm should print YAML"))
                 .collect(),
         )
     }

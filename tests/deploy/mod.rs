@@ -23,7 +23,7 @@ fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// Runs a command. Returns its standard output, or all its output if it fails.
+/// Runs a command. Returns its standard output on success, and both output streams as the error otherwise.
 fn output(command: &mut Command) -> Result<String, String> {
     let output = command
         .output()

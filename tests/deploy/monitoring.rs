@@ -1,7 +1,7 @@
 //! A real Prometheus scrapes three nodes while the test causes the condition of every alert.
 //!
-//! The rules run without `for`, with shorter ranges and with the thresholds of [`SCALED_DOWN`]. The tests of
-//! promtool cover the original numbers.
+//! To make alerts fire quickly, the test removes the `for` clauses and applies [`SCALED_DOWN`] to the rules. The
+//! `promtool` unit tests cover the original numbers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -96,9 +96,10 @@ impl Prometheus {
             "--data-urlencode",
             &format!("query={query}"),
         ]);
-        let answer = output(curl.arg(format!("{}/api/v1/query", self.address))).unwrap_or_default();
-        let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-        !items(&answer["data"]["result"]).is_empty()
+        let response =
+            output(curl.arg(format!("{}/api/v1/query", self.address))).unwrap_or_default();
+        let response: Value = serde_json::from_str(&response).unwrap_or_default();
+        !items(&response["data"]["result"]).is_empty()
     }
 
     fn has_fired(&self, alert: &str) -> bool {
@@ -126,13 +127,13 @@ impl Prometheus {
 
 /// Returns the names of alerts that follow `prefix` in a text.
 fn alert_names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
-    let rests = text.split(prefix).skip(1);
-    rests
+    let suffixes = text.split(prefix).skip(1);
+    suffixes
         .filter_map(|rest| rest.split(['\n', ',', '`']).next())
         .collect()
 }
 
-fn agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
+fn simulate_agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
     let node = cluster.node(slot);
     let line = format!(
         "simulate agents --opamp-url ws://{}/v1/opamp {options}",
@@ -178,8 +179,8 @@ fn every_alert_fires_and_every_panel_has_data() {
     let region = Cluster::of_one();
     crate::regions::connect(&region, "eu", &cluster, &json!({"name": "us"}));
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
-    trouble_with_agents(&prometheus, &cluster);
-    trouble_with_postgres(&prometheus, &cluster, &postgres, &url);
+    trigger_agent_alerts(&prometheus, &cluster);
+    trigger_postgres_alerts(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     for target in items(&dashboard["panels"])
         .iter()
@@ -192,13 +193,13 @@ fn every_alert_fires_and_every_panel_has_data() {
             prometheus.has_result(&query.replace("$__rate_interval", "1h"))
         });
     }
-    trouble_with_nodes(&prometheus, &mut cluster);
+    trigger_node_alerts(&prometheus, &mut cluster);
     prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
 }
 
-fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
-    let full = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
-        agents(
+fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
+    let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
+        simulate_agents(
             cluster,
             1,
             "--count 22 --profile refusing --label conf=edge --seed 1",
@@ -210,14 +211,14 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
     );
     cluster.assign(1, "edge", "good: 1\n");
     prometheus.assert_fires_after(&["AgentsUnhealthy"], || {
-        agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
+        simulate_agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
     });
-    prometheus.assert_fires_after(&["AgentsLost"], || drop(full));
+    prometheus.assert_fires_after(&["AgentsLost"], || drop(excess_agents));
     prometheus.assert_fires_after(&["DispatchesMissAgents"], || {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
         cluster.run(1, &Vec::from_iter(line.split(' ')))
     });
-    let _crowd = agents(
+    let _many_agents = simulate_agents(
         cluster,
         2,
         "--count 300 --per-socket 50 --label conf=edge --seed 3",
@@ -229,8 +230,13 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
     });
 }
 
-fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
-    let _agents = agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
+fn trigger_postgres_alerts(
+    prometheus: &Prometheus,
+    cluster: &Cluster,
+    postgres: &Server,
+    url: &str,
+) {
+    let _agents = simulate_agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
     prometheus.wait_for_alerts(&["FleetChatty"]);
     sql_at(
         url,
@@ -244,7 +250,7 @@ fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &
     });
     prometheus.wait_for_alerts(&["HistoryDelayed"]);
     postgres.start_again();
-    // An older copy of the database lacks events that have left the spool.
+    // An older copy of the database lacks events that the node has already deleted from its local files.
     wait_for("HistoryLost", || {
         sql_at(
             url,
@@ -254,7 +260,7 @@ fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &
     });
 }
 
-fn trouble_with_nodes(prometheus: &Prometheus, cluster: &mut Cluster) {
+fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
     let addresses = cluster.kill_in_place(1);
     wait_for("a node is down", || {
         prometheus.has_result("ALERTS{alertname='AmporaNodeDown'}")

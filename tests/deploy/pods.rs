@@ -28,7 +28,7 @@ pub(super) struct Pods {
     network: String,
     /// The address and process of each running pod.
     running: BTreeMap<usize, (String, Running)>,
-    starts: u8,
+    start_count: u8,
 }
 
 fn ip(line: &str) {
@@ -36,13 +36,15 @@ fn ip(line: &str) {
 }
 
 fn write(path: &Path, content: impl AsRef<[u8]>) {
-    fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
-    fs::write(path, content).expect("a file");
+    fs::create_dir_all(path.parent().expect("a parent"))
+        .expect("the directory should be accessible");
+    fs::write(path, content).expect("the file should be written");
 }
 
 impl Pods {
     pub(super) fn new(release: Release, domain: &'static str) -> Self {
-        let home = TempDir::with_prefix("ampora-").expect("a directory");
+        let home =
+            TempDir::with_prefix("ampora-").expect("a temporary directory should be created");
         let network = home
             .path()
             .file_name()
@@ -67,7 +69,7 @@ impl Pods {
             home,
             network,
             running: BTreeMap::new(),
-            starts: 0,
+            start_count: 0,
         }
     }
 
@@ -80,30 +82,37 @@ impl Pods {
     }
 
     pub(super) fn start(&mut self, pod: usize) {
-        self.starts += 1;
-        let address = format!("192.0.2.{}", self.starts);
+        self.start_count += 1;
+        let address = format!("192.0.2.{}", self.start_count);
         ip(&format!("-n {}-{pod} address flush eth0", self.network));
         ip(&format!(
             "-n {}-{pod} address add {address}/24 dev eth0",
             self.network
         ));
         self.write_volumes(pod);
-        let log = File::create(self.path(pod, "log")).expect("a log");
-        let mut command = self.container(pod);
+        let log = File::create(self.path(pod, "log")).expect("the log file should open");
+        let mut command = self.container_command(pod);
         command.args(
             items(&self.spec()["containers"][0]["args"])
                 .iter()
                 .map(text),
         );
-        command.stdout(log.try_clone().expect("a log")).stderr(log);
-        self.running
-            .insert(pod, (address, Running(command.spawn().expect("a process"))));
-        self.publish_names();
+        command
+            .stdout(log.try_clone().expect("the log file should open"))
+            .stderr(log);
+        self.running.insert(
+            pod,
+            (
+                address,
+                Running(command.spawn().expect("the pod should start")),
+            ),
+        );
+        self.publish_dns_names();
     }
 
     pub(super) fn kill(&mut self, pod: usize) {
         self.running.remove(&pod);
-        self.publish_names();
+        self.publish_dns_names();
     }
 
     pub(super) fn lose_disk(&mut self, pod: usize) {
@@ -111,10 +120,13 @@ impl Pods {
         fs::remove_dir_all(self.path(pod, "volume")).expect("a volume");
     }
 
-    fn publish_names(&self) {
+    fn publish_dns_names(&self) {
         let set = self.release.spec("StatefulSet");
         let name = text(&set["serviceName"]);
-        let service = &self.release.find("Service", name).expect("a service")["spec"];
+        let service = &self
+            .release
+            .find("Service", name)
+            .expect("the service should exist")["spec"];
         // Without these settings, Kubernetes starts pods one by one and publishes DNS names only for ready pods.
         assert_eq!(set["podManagementPolicy"], "Parallel");
         assert!(service["clusterIP"] == "None" && service["publishNotReadyAddresses"] == true);
@@ -135,7 +147,7 @@ impl Pods {
         text(
             &mounts
                 .find(|mount| mount["name"] == volume["name"])
-                .expect("a mount")["mountPath"],
+                .expect("the volume should be mounted")["mountPath"],
         )
     }
 
@@ -148,7 +160,7 @@ impl Pods {
                 .arg(&disk),
         )
         .expect("a volume");
-        fs::create_dir_all(disk.join("lost+found")).expect("a directory");
+        fs::create_dir_all(disk.join("lost+found")).expect("the directory should be accessible");
         for volume in items(&self.spec()["volumes"]) {
             let (kind, name) = match volume["secret"]["secretName"].as_str() {
                 Some(name) => ("Secret", name),
@@ -170,7 +182,7 @@ impl Pods {
         }
     }
 
-    fn container(&self, pod: usize) -> Command {
+    fn container_command(&self, pod: usize) -> Command {
         let mut variables = BTreeMap::<&str, String>::new();
         for variable in items(&self.spec()["containers"][0]["env"]) {
             let value = if variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name" {
@@ -205,7 +217,7 @@ impl Pods {
 
     /// Runs the command line in a pod, like `kubectl exec`.
     pub(super) fn exec(&self, pod: usize, line: &str) -> Result<String, String> {
-        output(self.container(pod).args(line.split(' ')))
+        output(self.container_command(pod).args(line.split(' ')))
     }
 
     /// Returns whether a probe of the manifest succeeds.

@@ -19,7 +19,7 @@ const EFFECTIVE_BYTES: usize = 300;
 
 pub(crate) struct Fleet {
     runtime: Runtime,
-    crowd: SimulatedFleet,
+    fleet: SimulatedFleet,
 }
 
 impl Fleet {
@@ -48,7 +48,11 @@ impl Fleet {
         profile: Profile,
         effective_bytes: usize,
     ) -> Self {
-        let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().expect("a URL");
+        let url = |endpoint| {
+            format!("ws://{endpoint}/v1/opamp")
+                .parse()
+                .expect("the URL should be valid")
+        };
         let plan = SimulationPlan {
             urls: endpoints.iter().map(url).collect(),
             agents,
@@ -62,33 +66,33 @@ impl Fleet {
             labels: Vec::new(),
             seed: 1,
         };
-        let runtime = Runtime::new().expect("a runtime");
-        let crowd = runtime.block_on(async {
-            let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
-            let silent: ProgressCallback = Box::new(|_| {});
-            crowd.run(None, &silent).await;
-            crowd
+        let runtime = Runtime::new().expect("the runtime should start");
+        let fleet = runtime.block_on(async {
+            let mut fleet = SimulatedFleet::start(plan).await.expect("an address");
+            let ignore_progress: ProgressCallback = Box::new(|_| {});
+            fleet.run(None, &ignore_progress).await;
+            fleet
         });
-        Self { runtime, crowd }
+        Self { runtime, fleet }
     }
 
     pub(crate) fn summary(&self) -> SimulationSummary {
-        self.crowd.summary()
+        self.fleet.summary()
     }
 
-    /// Disconnects all agents. None of them may have been disturbed before.
+    /// Disconnects all agents. Panics if any of them had a connection problem or was rejected.
     pub(crate) fn stop(self) {
         assert_undisturbed(&self.summary());
-        assert_undisturbed(&self.runtime.block_on(self.crowd.stop()));
+        assert_undisturbed(&self.runtime.block_on(self.fleet.stop()));
     }
 
-    /// Disconnects all agents, even if they were disturbed.
+    /// Disconnects all agents, without checking for connection problems.
     pub(crate) fn leave(self) {
-        self.runtime.block_on(self.crowd.stop());
+        self.runtime.block_on(self.fleet.stop());
     }
 }
 
-/// Checks that no agent was disturbed.
+/// Checks that no agent lost its connection, failed to connect, was rejected, or was given a new UID.
 fn assert_undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,

@@ -1,10 +1,10 @@
 //! Tests of history and the audit log with real nodes, simulated agents that report continuously, and real Postgres
 //! servers that are stopped, frozen, disconnected, locked and filled during the tests.
 
-mod exchange;
+mod databases;
+mod export_lease;
 mod fleet;
-mod listeners;
-mod moved;
+mod moved_agent;
 mod outages;
 mod past;
 mod queries;

@@ -5,7 +5,7 @@
 //! stored exactly once afterwards.
 
 use super::fleet::Fleet;
-use super::setup::{ExpectedResponses, setting};
+use super::setup::{ExpectedResponses, postgres_setting};
 use super::tables::{Tables, dropped};
 use super::wire::Wire;
 use crate::support::cluster::{Cluster, TIMEOUT};
@@ -13,9 +13,9 @@ use crate::support::eventually;
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
 
 /// Returns the number of agents. `make trouble` uses ten thousand.
-fn agents() -> usize {
-    let many = std::env::var("TROUBLE_AGENTS").ok();
-    many.map_or(200, |text| text.parse().expect("a number of agents"))
+fn agent_count() -> usize {
+    let setting = std::env::var("TROUBLE_AGENTS").ok();
+    setting.map_or(200, |text| text.parse().expect("a number of agents"))
 }
 
 /// A problem with Postgres.
@@ -32,10 +32,10 @@ struct Outage<'a, B, E> {
 impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
     /// Causes the problem while agents send reports, then ends it.
     fn run(self) {
-        let (tables, agents) = (self.tables, agents());
+        let (tables, agents) = (self.tables, agent_count());
         let cluster = Cluster::one_with(self.settings);
         let fleet = Fleet::chatty(agents, &[cluster.node(1).opamp_addr]);
-        tables.until("connected", agents as u64);
+        tables.wait_for_events("connected", agents as u64);
         cluster.wait_for_export(1);
         let uids = cluster.agents(1, agents);
 
@@ -49,7 +49,7 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
         cluster.wait_for_export(1);
         assert_eq!(fleet.summary().restarts, 1);
         fleet.stop();
-        tables.until("disconnected", agents as u64);
+        tables.wait_for_events("disconnected", agents as u64);
         tables.assert_counters_match(&cluster, 1);
         tables.assert_complete();
         let page = cluster.page(1, &uids[0], "kind=connected,disconnected");
@@ -58,7 +58,7 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
     }
 }
 
-fn over_tcp(settings: &[&str]) -> (Server, Database) {
+fn start_postgres(settings: &[&str]) -> (Server, Database) {
     let server = Server::start(Version::Newest, Listen::Loopback, settings);
     let database = server.database();
     (server, database)
@@ -72,10 +72,10 @@ const UNAVAILABLE: [&str; 1] = ["is unavailable"];
 
 #[test]
 fn stopped_and_started_again() {
-    let (server, database) = over_tcp(&[]);
+    let (server, database) = start_postgres(&[]);
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[&setting(&server.tcp_url(&database.name))],
+        settings: &[&postgres_setting(&server.tcp_url(&database.name))],
         begin: || server.stop(),
         reasons: &UNAVAILABLE,
         responses: ExpectedResponses::Incomplete,
@@ -86,8 +86,8 @@ fn stopped_and_started_again() {
 
 #[test]
 fn stopped_while_no_agent_reports() {
-    let (server, database) = over_tcp(&[]);
-    let cluster = Cluster::one_with(&[&setting(&server.tcp_url(&database.name))]);
+    let (server, database) = start_postgres(&[]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&server.tcp_url(&database.name))]);
     cluster.wait_for_export(1);
     server.stop();
     cluster.wait_for_degraded(1, &UNAVAILABLE);
@@ -97,10 +97,10 @@ fn stopped_while_no_agent_reports() {
 
 #[test]
 fn killed_and_started_again() {
-    let (server, database) = over_tcp(&[]);
+    let (server, database) = start_postgres(&[]);
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[&setting(&server.tcp_url(&database.name))],
+        settings: &[&postgres_setting(&server.tcp_url(&database.name))],
         begin: || server.kill(),
         reasons: &UNAVAILABLE,
         responses: ExpectedResponses::Incomplete,
@@ -111,10 +111,10 @@ fn killed_and_started_again() {
 
 #[test]
 fn frozen() {
-    let (server, database) = over_tcp(&[]);
+    let (server, database) = start_postgres(&[]);
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[&setting(&server.tcp_url(&database.name))],
+        settings: &[&postgres_setting(&server.tcp_url(&database.name))],
         begin: || server.freeze(),
         reasons: &["did not respond", "is unavailable", "are in use"],
         responses: ExpectedResponses::Incomplete,
@@ -125,13 +125,13 @@ fn frozen() {
 
 #[test]
 fn disconnected() {
-    let (server, database) = over_tcp(&[]);
+    let (server, database) = start_postgres(&[]);
     let wire = Wire::to(server.port());
     let (port, name) = (wire.port(), &database.name);
     let url = format!("postgres://postgres:{PASSWORD}@127.0.0.1:{port}/{name}");
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[&setting(&url)],
+        settings: &[&postgres_setting(&url)],
         begin: || wire.cut(),
         reasons: &UNAVAILABLE,
         responses: ExpectedResponses::Incomplete,
@@ -142,12 +142,12 @@ fn disconnected() {
 
 #[test]
 fn locked_by_another_client_with_one_connection_in_the_pool() {
-    let (server, database) = over_tcp(&[]);
+    let (server, database) = start_postgres(&[]);
     let lock = "LOCK TABLE history_cursor IN ACCESS EXCLUSIVE MODE";
     let outage = Outage {
         tables: tables(&server, &database),
         settings: &[
-            &setting(&server.tcp_url(&database.name)),
+            &postgres_setting(&server.tcp_url(&database.name)),
             "postgres.max_pool_size=1",
         ],
         begin: || server.hold(&database.name, lock),
@@ -158,18 +158,19 @@ fn locked_by_another_client_with_one_connection_in_the_pool() {
     outage.run();
 }
 
-/// Space for an empty database, and for the events of an agent during a test.
+/// Disk space for an empty database.
 const SPACE_BYTES: u64 = 24 << 20;
+/// Disk space for the events of one agent during a test.
 const AGENT_BYTES: u64 = 40_000;
 
 #[test]
 fn disk_is_full() {
-    let bytes = SPACE_BYTES + agents() as u64 * AGENT_BYTES;
+    let bytes = SPACE_BYTES + agent_count() as u64 * AGENT_BYTES;
     let server = Server::with_space(Version::Newest, Listen::Loopback, bytes);
     let database = server.database_in_space();
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[&setting(&server.tcp_url(&database.name))],
+        settings: &[&postgres_setting(&server.tcp_url(&database.name))],
         begin: || server.fill(),
         reasons: &["No space left"],
         responses: ExpectedResponses::Complete,
@@ -178,8 +179,9 @@ fn disk_is_full() {
     outage.run();
 }
 
-/// Smallest size of a spool, and the size for each agent if there are many.
+/// Minimum size limit of the spool, the files in which a node stores history until it is exported.
 const SPOOL_BYTES: u64 = 16 << 20;
+/// Spool size per agent, which determines the limit in runs with many agents.
 const SPOOL_BYTES_PER_AGENT: u64 = 80_000;
 
 /// A spool may exceed its limit by this much, because its size is only checked periodically.
@@ -190,11 +192,14 @@ const EFFECTIVE_BYTES: usize = 32 * 1024;
 
 #[test]
 fn unavailable_for_longer_than_the_spool_can_store() {
-    let (server, database) = over_tcp(&[]);
-    let (tables, agents) = (tables(&server, &database), agents());
+    let (server, database) = start_postgres(&[]);
+    let (tables, agents) = (tables(&server, &database), agent_count());
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
-    let small = format!("history.spool_max_bytes={cap}");
-    let cluster = Cluster::one_with(&[&setting(&server.tcp_url(&database.name)), &small]);
+    let spool_setting = format!("history.spool_max_bytes={cap}");
+    let cluster = Cluster::one_with(&[
+        &postgres_setting(&server.tcp_url(&database.name)),
+        &spool_setting,
+    ]);
     let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
     cluster.wait_for_export(1);
     server.stop();
@@ -212,6 +217,6 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     server.start_again();
     cluster.wait_for_export(1);
     fleet.stop();
-    tables.until("disconnected", agents as u64);
+    tables.wait_for_events("disconnected", agents as u64);
     tables.assert_counters_match(&cluster, 1);
 }

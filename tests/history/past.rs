@@ -1,30 +1,36 @@
-//! The state of the fleet at a past time.
+//! Tests `agents list --at`, which reconstructs the state of the fleet at a past time from the history in Postgres.
 
 use std::collections::BTreeMap;
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::setup::setting;
+use super::setup::postgres_setting;
 use super::tables::Tables;
 use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 use crate::support::postgres::{Server, Version};
 
-/// Selects the time of the server, which runs on the same machine as the node.
+/// Selects the current time in Postgres. The node runs on the same machine, so both use the same clock.
 const NOW: &str =
     "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.MS\"Z\"')";
 
-/// Returns the fleet at a past time, as the command prints it.
+/// Returns the fleet at a past time, as printed by `agents list --at`, keyed by instance UID.
 fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
     let text = cluster.run(1, &["agents", "list", "--at", time, "-o", "json"]);
-    let list: Value = serde_json::from_str(&text).expect("JSON");
-    let items = list["items"].as_array().expect("a list").iter();
+    let list: Value = serde_json::from_str(&text).expect("the output should be JSON");
+    let items = list["items"]
+        .as_array()
+        .expect("`items` should be an array")
+        .iter();
     items
         .map(|agent| {
             (
-                agent["instance_uid"].as_str().expect("a uid").to_owned(),
+                agent["instance_uid"]
+                    .as_str()
+                    .expect("the UID should be a string")
+                    .to_owned(),
                 agent.clone(),
             )
         })
@@ -32,80 +38,80 @@ fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
 }
 
 #[test]
-fn is_returned_after_everything_has_changed() {
+fn past_states_are_returned_after_agents_change_and_are_removed() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables {
         server,
         database: &database,
     };
-    let cluster = Cluster::one_with(&[&setting(&database.url)]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let before = tables.sql(NOW);
     let mut first = Agent::connected("one", cluster.node(1).opamp_addr);
     first.hello();
-    tables.until("health", 1);
+    tables.wait_for_events("health", 1);
     let while_healthy = tables.sql(NOW);
     first.report_unhealthy("ill");
     first.report_label("two");
     let mut second = Agent::connected("one", cluster.node(1).opamp_addr);
     second.hello();
-    tables.until("health", 3);
-    tables.until("description", 3);
-    // the latest states are written later, and they determine which agents are included
-    eventually("both agents are known", TIMEOUT, || {
+    tables.wait_for_events("health", 3);
+    tables.wait_for_events("description", 3);
+    // Only agents in `agent_latest` are listed, and that table is written later than the events.
+    eventually("both agents are in agent_latest", TIMEOUT, || {
         (tables.number("SELECT count(*) FROM agent_latest") == 2).then_some(())
     });
     let while_unhealthy = tables.sql(NOW);
-    let (one, two) = (first.uid.to_string(), second.uid.to_string());
+    let (first_uid, second_uid) = (first.uid.to_string(), second.uid.to_string());
     drop(first);
-    eventually("the disconnect is known", TIMEOUT, || {
-        let left = "SELECT count(*) FROM agent_latest WHERE state ? 'disconnected'";
-        (tables.number(left) == 1).then_some(())
+    eventually("the disconnect is stored", TIMEOUT, || {
+        let disconnected_sql = "SELECT count(*) FROM agent_latest WHERE state ? 'disconnected'";
+        (tables.number(disconnected_sql) == 1).then_some(())
     });
     let after_disconnect = tables.sql(NOW);
-    let (status, _) = cluster.try_request(1, Method::DELETE, &format!("/agents/{one}"), None);
+    let (status, _) = cluster.try_request(1, Method::DELETE, &format!("/agents/{first_uid}"), None);
     assert!(matches!(status, 200 | 204), "{status}");
 
     assert_eq!(fleet_at(&cluster, &before), BTreeMap::new());
-    let then = fleet_at(&cluster, &while_healthy);
-    assert_eq!(then.keys().collect::<Vec<_>>(), [&one]);
-    let agent = &then[&one];
-    let seen = (
+    let snapshot = fleet_at(&cluster, &while_healthy);
+    assert_eq!(snapshot.keys().collect::<Vec<_>>(), [&first_uid]);
+    let agent = &snapshot[&first_uid];
+    let actual = (
         &agent["state"],
         &agent["health"]["healthy"],
         &agent["labels"]["conf"],
     );
     assert_eq!(
-        seen,
+        actual,
         (&json!("connected"), &json!(true), &json!("one")),
         "{agent}"
     );
     assert_eq!(agent["owner_node"], 1);
-    let then = fleet_at(&cluster, &while_unhealthy);
-    assert_eq!(then.len(), 2);
-    let agent = &then[&one];
-    let seen = (
+    let snapshot = fleet_at(&cluster, &while_unhealthy);
+    assert_eq!(snapshot.len(), 2);
+    let agent = &snapshot[&first_uid];
+    let actual = (
         &agent["state"],
         &agent["health"]["healthy"],
         &agent["labels"]["conf"],
     );
     assert_eq!(
-        seen,
+        actual,
         (&json!("connected"), &json!(false), &json!("two")),
         "{agent}"
     );
-    let then = fleet_at(&cluster, &after_disconnect);
-    assert_eq!(then[&one]["state"], "disconnected");
-    assert_eq!(then[&two]["state"], "connected");
+    let snapshot = fleet_at(&cluster, &after_disconnect);
+    assert_eq!(snapshot[&first_uid]["state"], "disconnected");
+    assert_eq!(snapshot[&second_uid]["state"], "connected");
     let table = cluster.run(1, &["agents", "list", "--at", &while_unhealthy]);
     assert!(
-        table.contains(&one) && table.contains("connected"),
+        table.contains(&first_uid) && table.contains("connected"),
         "{table}"
     );
 }
 
 #[test]
-fn is_not_available_without_postgres() {
+fn past_states_are_not_available_without_postgres() {
     let cluster = Cluster::of_one();
     let path = "/agents?at=2026-01-01T00:00:00Z";
     let (status, response) = cluster.try_request(1, Method::GET, path, None);
@@ -115,11 +121,11 @@ fn is_not_available_without_postgres() {
     );
     let printed = cluster.run_failing(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
     assert!(printed.contains("postgres.url"), "{printed}");
-    for (path, refused) in [
+    for (path, expected_status) in [
         ("/agents?at=yesterday", 400),
         ("/agents?at=2026-01-01T00:00:00Z&q=x", 409),
     ] {
         let (status, response) = cluster.try_request(1, Method::GET, path, None);
-        assert_eq!(status, refused, "{response}");
+        assert_eq!(status, expected_status, "{response}");
     }
 }

@@ -1,10 +1,11 @@
-//! Queries of history. All stores must return the same results.
+//! Tests queries of an agent's history. The results must be the same whether they come from the node's local files (the
+//! spool) or from Postgres.
 
 use ampora_proto::wire::{AgentToServer, ComponentHealth};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::setup::{LastObserved, setting};
+use super::setup::{LastObserved, postgres_setting};
 use super::tables::Tables;
 use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
@@ -42,8 +43,8 @@ fn run_agent_lifecycle(cluster: &Cluster) -> String {
         &format!("/agents/{uid}"),
         "the node has everything that was reported",
         |view| {
-            let runs = view["config"]["reported_hash"] == hash.as_str();
-            (runs && view["labels"]["conf"] == "else" && view["health"]["healthy"] == false)
+            let runs_config = view["config"]["reported_hash"] == hash.as_str();
+            (runs_config && view["labels"]["conf"] == "else" && view["health"]["healthy"] == false)
                 .then_some(())
         },
     );
@@ -57,9 +58,13 @@ fn run_agent_lifecycle(cluster: &Cluster) -> String {
     uid
 }
 
+/// Returns the items of a page, after asserting that the page is marked as complete.
 fn items(page: &Value) -> Vec<Value> {
     assert_eq!(page["complete"], true, "{page}");
-    page["items"].as_array().expect("a list").clone()
+    page["items"]
+        .as_array()
+        .expect("`items` should be an array")
+        .clone()
 }
 
 /// Returns the items of one kind.
@@ -71,7 +76,7 @@ fn of_kind<'a>(items: &'a [Value], kind: &str) -> Vec<&'a Value> {
 fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
     let items = items(&cluster.page(1, uid, "limit=1000"));
     assert_eq!(
-        items.last().expect("at least one event")["kind"],
+        items.last().expect("there should be an event")["kind"],
         "connected"
     );
     assert_eq!(items[0]["body"]["reason"], "lost");
@@ -79,7 +84,7 @@ fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
     assert!(
         items
             .windows(2)
-            .all(|two| position(&two[0]) > position(&two[1])),
+            .all(|pair| position(&pair[0]) > position(&pair[1])),
         "newest first: {items:#?}"
     );
     for item in &items {
@@ -106,19 +111,19 @@ fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
 
 /// Checks that pages and filters return the same items as the whole list.
 fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
-    let whole = items(&cluster.page(1, uid, "limit=1000"));
+    let all_items = items(&cluster.page(1, uid, "limit=1000"));
     for limit in [1, 2, 3] {
-        let mut walked = Vec::new();
+        let mut paged_items = Vec::new();
         let mut next = String::new();
         loop {
             let page = cluster.page(1, uid, &format!("limit={limit}{next}"));
-            walked.extend(items(&page));
+            paged_items.extend(items(&page));
             let Some(token) = page["continue"].as_str() else {
                 break;
             };
             next = format!("&continue={token}");
         }
-        assert_eq!(walked, whole, "pages of {limit}");
+        assert_eq!(paged_items, all_items, "pages of {limit}");
     }
     for kinds in [
         "health",
@@ -127,30 +132,34 @@ fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
         "config_status,health",
     ] {
         let kind_names: Vec<_> = kinds.split(',').collect();
-        let expected = whole
-            .iter()
-            .filter(|item| kind_names.contains(&item["kind"].as_str().expect("a word")));
+        let expected = all_items.iter().filter(|item| {
+            kind_names.contains(&item["kind"].as_str().expect("the kind should be a string"))
+        });
         let expected: Vec<_> = expected.cloned().collect();
         assert_eq!(
             items(&cluster.page(1, uid, &format!("kind={kinds}"))),
             expected
         );
     }
-    let middle = whole[whole.len() / 2]["at"].as_str().expect("a time");
-    let is_since = |item: &&Value| item["at"].as_str().expect("a time") >= middle;
-    let (since, until): (Vec<_>, Vec<_>) = whole.iter().partition(is_since);
+    let middle = all_items[all_items.len() / 2]["at"]
+        .as_str()
+        .expect("`at` should be a string");
+    let is_since = |item: &&Value| item["at"].as_str().expect("`at` should be a string") >= middle;
+    let (since, until): (Vec<_>, Vec<_>) = all_items.iter().partition(is_since);
     let query_events = |query: &str| items(&cluster.page(1, uid, query));
     assert!(query_events(&format!("since={middle}")).iter().eq(since));
     assert!(query_events(&format!("until={middle}")).iter().eq(until));
     let both = format!("since={middle}&until=9999-01-01T00:00:00Z&kind=disconnected");
-    assert_eq!(query_events(&both), whole[..1]);
+    assert_eq!(query_events(&both), all_items[..1]);
 }
 
 /// Checks that invalid queries are rejected.
 fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     let first = cluster.page(1, uid, "limit=1");
-    let token = first["continue"].as_str().expect("a continue token");
-    let other = format!("kind=health&limit=1&continue={token}");
+    let token = first["continue"]
+        .as_str()
+        .expect("there should be a second page");
+    let token_with_other_filter = format!("kind=health&limit=1&continue={token}");
     for query in [
         "kind=nonsense",
         "kind=",
@@ -160,7 +169,7 @@ fn check_invalid_queries(cluster: &Cluster, uid: &str) {
         "continue=nothing",
         "limit=0",
         "order=asc",
-        &other,
+        &token_with_other_filter,
     ] {
         let path = format!("/agents/{uid}/history?{query}");
         let (status, response) = cluster.try_request(1, Method::GET, &path, None);
@@ -174,8 +183,8 @@ fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     );
 }
 
-/// Checks the output of the command, and that the agent can be removed.
-fn check_forgotten_agent(cluster: &Cluster, uid: &str) {
+/// Removes the agent, and checks that `agents history` still prints its events.
+fn check_history_of_removed_agent(cluster: &Cluster, uid: &str) {
     let (status, response) =
         cluster.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
     assert!(matches!(status, 200 | 204), "{response}");
@@ -191,62 +200,66 @@ fn check_forgotten_agent(cluster: &Cluster, uid: &str) {
     ] {
         assert!(printed.contains(word), "{word}: {printed}");
     }
-    let one = cluster.run(
+    let limited = cluster.run(
         1,
         &["agents", "history", uid, "--kind", "health", "--limit", "1"],
     );
-    assert_eq!(one.lines().count(), 2, "a head and a line: {one}");
+    assert_eq!(
+        limited.lines().count(),
+        2,
+        "expected a header and one row: {limited}"
+    );
 }
 
-fn check_queries(cluster: &Cluster, settle: impl FnOnce(&str)) {
+fn check_queries(cluster: &Cluster, wait_until_stored: impl FnOnce(&str)) {
     let uid = run_agent_lifecycle(cluster);
-    settle(&uid);
+    wait_until_stored(&uid);
     check_pages_and_filters(cluster, &uid);
     check_invalid_queries(cluster, &uid);
-    check_forgotten_agent(cluster, &uid);
+    check_history_of_removed_agent(cluster, &uid);
     check_pages_and_filters(cluster, &uid);
 }
 
 #[test]
-fn return_the_history_of_the_node() {
+fn history_is_queried_from_the_spool() {
     check_queries(&Cluster::of_one(), |_| {});
 }
 
 fn check_with_postgres(version: Version) {
     let server = Server::shared(version);
     let database = server.database();
-    let cluster = Cluster::one_with(&[&setting(&database.url)]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     cluster.wait_for_export(1);
     let tables = Tables {
         server,
         database: &database,
     };
     check_queries(&cluster, |uid| {
-        tables.until("disconnected", 1);
-        let kept = items(&cluster.page(1, uid, "limit=1000")).len();
+        tables.wait_for_events("disconnected", 1);
+        let returned_count = items(&cluster.page(1, uid, "limit=1000")).len();
         let stored = tables.assert_complete();
         assert_eq!(stored.len(), 1, "{stored:?}");
         let rows = tables.number("SELECT count(*) FROM agent_status_history");
-        assert_eq!(rows, kept as u64);
+        assert_eq!(rows, returned_count as u64);
         // the node removes exported events from its spool
-        let mut seen = LastObserved((String::new(), 0.0));
+        let mut last = LastObserved((String::new(), 0.0));
         eventually("the spool is empty", 2 * TIMEOUT, || {
-            seen.0 = (
+            last.0 = (
                 tables.sql("SELECT name FROM agent_latest"),
                 cluster.metric(1, "ampora_history_spool_bytes"),
             );
-            (seen.0.0 == uid && seen.0.1 < 1.0).then_some(())
+            (last.0.0 == uid && last.0.1 < 1.0).then_some(())
         });
     });
     tables.assert_counters_match(&cluster, 1);
 }
 
 #[test]
-fn return_the_history_in_the_oldest_postgres() {
+fn history_is_queried_from_the_oldest_postgres() {
     check_with_postgres(Version::Oldest);
 }
 
 #[test]
-fn return_the_history_in_the_newest_postgres() {
+fn history_is_queried_from_the_newest_postgres() {
     check_with_postgres(Version::Newest);
 }

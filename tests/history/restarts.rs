@@ -1,9 +1,9 @@
-//! History survives nodes that shut down or are killed.
+//! Tests that no history is lost when a node shuts down or is killed.
 
 use nix::sys::signal::Signal;
 
 use super::fleet::Fleet;
-use super::setup::setting;
+use super::setup::postgres_setting;
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
@@ -19,28 +19,36 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
         server: &server,
         database: &database,
     };
-    let mut cluster = Cluster::one_with(&[&setting(&database.url)]);
+    let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
-    tables.until("connected", AGENTS as u64);
-    let before = tables.streams()[0].id.clone();
-    // events from now on cannot have been exported before the kill
+    tables.wait_for_events("connected", AGENTS as u64);
+    let first_stream = tables.streams()[0].id.clone();
+    // With Postgres stopped, new events exist only in the node's local files (the spool) when it is killed.
     server.stop();
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     let health_page = || cluster.page(1, &uid, "limit=1000&kind=health");
-    let count_before = health_page()["items"].as_array().expect("a list").len();
+    let count_before = health_page()["items"]
+        .as_array()
+        .expect("`items` should be an array")
+        .len();
     eventually("more events are flushed", TIMEOUT, || {
         let items = health_page()["items"].as_array()?.len();
         (items > count_before + 2).then_some(())
     });
-    let spooled = health_page()["items"].as_array().expect("a list").clone();
+    let spooled = health_page()["items"]
+        .as_array()
+        .expect("`items` should be an array")
+        .clone();
     cluster.kill(1);
     fleet.leave();
     server.start_again();
 
     cluster.start_again(1);
     cluster.wait_for_export(1);
-    let newest = spooled[0]["seq"].as_u64().expect("a number");
-    let condition = format!("stream = '{before}' AND seq = {newest}");
+    let newest = spooled[0]["seq"]
+        .as_u64()
+        .expect("`seq` should be a number");
+    let condition = format!("stream = '{first_stream}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
     eventually(
         "the events that were flushed before the kill are in the table",
@@ -57,14 +65,17 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
 }
 
 /// Returns the kinds and sequence numbers of an agent's events in the table, newest first.
-fn in_table(server: &Server, database: &Database, uid: &str) -> Vec<(String, u64)> {
+fn exported_events(server: &Server, database: &Database, uid: &str) -> Vec<(String, u64)> {
     let sql = format!(
         "SELECT kind, seq FROM agent_status_history WHERE instance_uid = '{uid}' ORDER BY at DESC, seq DESC"
     );
     let rows = server.sql(&database.name, &sql);
     let row = |line: &str| {
-        let (kind, seq) = line.split_once('|').expect("columns");
-        (kind.to_owned(), seq.parse().expect("a number"))
+        let (kind, seq) = line.split_once('|').expect("a row should have two columns");
+        (
+            kind.to_owned(),
+            seq.parse().expect("`seq` should be a number"),
+        )
     };
     rows.lines().map(row).collect()
 }
@@ -80,29 +91,34 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let mut cluster = Cluster::of_one();
     let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
-    let healths = format!("/agents/{uid}/history?kind=health");
-    cluster.until(1, &healths, "some health events", |page| {
+    let health_path = format!("/agents/{uid}/history?kind=health");
+    cluster.until(1, &health_path, "some health events", |page| {
         (page["items"].as_array()?.len() > 2).then_some(())
     });
     fleet.stop();
-    let left = format!("/agents/{uid}/history?kind=disconnected");
-    cluster.until(1, &left, "it left", |page| {
+    let disconnects_path = format!("/agents/{uid}/history?kind=disconnected");
+    cluster.until(1, &disconnects_path, "the disconnect is recorded", |page| {
         (page["items"].as_array()?.len() == 1).then_some(())
     });
     let audit = cluster.get(1, "/audit?limit=1000")["items"].clone();
-    let audit = audit.as_array().expect("a list").len() as u64;
+    let audit = audit.as_array().expect("`items` should be an array").len() as u64;
     let page = cluster.page(1, &uid, "limit=1000");
-    let embedded: Vec<_> = { page["items"].as_array().expect("a list").iter() }
-        .map(|item| (item["kind"].clone(), item["seq"].clone()))
-        .collect();
+    let local_events: Vec<_> = {
+        page["items"]
+            .as_array()
+            .expect("`items` should be an array")
+            .iter()
+    }
+    .map(|item| (item["kind"].clone(), item["seq"].clone()))
+    .collect();
     cluster.stop(1);
 
-    cluster.start(1, &["--set", &setting(&database.url)]);
+    cluster.start(1, &["--set", &postgres_setting(&database.url)]);
     cluster.wait_for_export(1);
-    tables.until("disconnected", AGENTS as u64);
-    let table = in_table(server, &database, &uid);
+    tables.wait_for_events("disconnected", AGENTS as u64);
+    let table = exported_events(server, &database, &uid);
     assert_eq!(
-        embedded,
+        local_events,
         { table.iter() }
             .map(|(kind, seq)| (kind.as_str().into(), (*seq).into()))
             .collect::<Vec<_>>()
@@ -122,7 +138,7 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
         server,
         database: &database,
     };
-    for settings in [vec![], vec![setting(&database.url)]] {
+    for settings in [vec![], vec![postgres_setting(&database.url)]] {
         let settings: Vec<_> = settings.iter().map(String::as_str).collect();
         let mut cluster = Cluster::one_with(&settings);
         let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
@@ -134,7 +150,7 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
         cluster.start_again(1);
         for uid in uids.iter().take(5) {
             let path = format!("/agents/{uid}/history?limit=1");
-            cluster.until(1, &path, "its drain", |page| {
+            cluster.until(1, &path, "the last event is a drain", |page| {
                 let last = &page["items"][0];
                 (last["kind"] == "disconnected" && last["body"]["reason"] == "drained")
                     .then_some(())
@@ -142,7 +158,7 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
         }
         if !settings.is_empty() {
             cluster.wait_for_export(1);
-            tables.until("disconnected", AGENTS as u64);
+            tables.wait_for_events("disconnected", AGENTS as u64);
             let drained =
                 "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";
             assert_eq!(tables.number(drained), AGENTS as u64);

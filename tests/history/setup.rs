@@ -12,13 +12,13 @@ use crate::support::postgres::PASSWORD;
 
 /// Time limit for changes by operators on a busy machine, regardless of the state of Postgres. A change that waited
 /// for Postgres would take 12 to 15 seconds.
-const CHANGE_WITHIN: Duration = Duration::from_secs(8);
+const CHANGE_TIME_LIMIT: Duration = Duration::from_secs(8);
 
 /// Number of attempts to make a change within that time, because a busy machine may pause.
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 /// Returns the setting that connects a node to a database.
-pub(crate) fn setting(url: &str) -> String {
+pub(crate) fn postgres_setting(url: &str) -> String {
     format!("postgres.url={url}")
 }
 
@@ -32,7 +32,8 @@ pub(crate) enum ExpectedResponses {
 }
 
 impl Cluster {
-    /// Returns the status and the reason of history in the readiness report. A started node is always ready.
+    /// Returns the status and reason of the `history` part of the readiness report. Asserts that the node is ready,
+    /// because problems with history must not affect readiness.
     pub(crate) fn history_status(&self, slot: u64) -> (String, String) {
         let url = format!("{}/health/ready", self.node(slot).admin_url);
         let (status, report) = eventually("the node has started", TIMEOUT, || {
@@ -86,25 +87,31 @@ impl Cluster {
         assert_eq!(line, None);
     }
 
-    /// Waits until all agents are served. Returns their instance UIDs.
+    /// Waits until `count` agents are connected and have reported their description. Returns their instance UIDs.
     pub(crate) fn agents(&self, slot: u64, count: usize) -> Vec<String> {
         eventually("all agents are served", TIMEOUT, || {
-            let uids = self.named_agents(slot);
+            let uids = self.described_agents(slot);
             (uids.len() == count).then_some(uids)
         })
     }
 
     /// Returns the instance UIDs of all connected agents that have reported their state.
-    fn named_agents(&self, slot: u64) -> Vec<String> {
+    fn described_agents(&self, slot: u64) -> Vec<String> {
         let mut uids = Vec::new();
         let mut path = "/agents?state=connected&limit=1000".to_owned();
         loop {
             let page = self.get(slot, &path);
-            let items = page["items"].as_array().expect("items").iter();
-            let named = items.filter(|agent| !agent["name"].is_null());
-            uids.extend(
-                named.map(|agent| agent["instance_uid"].as_str().expect("a uid").to_owned()),
-            );
+            let items = page["items"]
+                .as_array()
+                .expect("`items` should be an array")
+                .iter();
+            let described = items.filter(|agent| !agent["name"].is_null());
+            uids.extend(described.map(|agent| {
+                agent["instance_uid"]
+                    .as_str()
+                    .expect("the UID should be a string")
+                    .to_owned()
+            }));
             let Some(next) = page["continue"].as_str() else {
                 return uids;
             };
@@ -119,14 +126,17 @@ impl Cluster {
 
     /// Checks that an operator can create a group and restart an agent in the usual time.
     ///
-    /// If the machine was too slow, it measures configuration changes instead, because the agent must be restarted
-    /// only once.
+    /// If the first attempt is too slow, further attempts time a configuration change instead, because callers expect
+    /// exactly one restart.
     pub(crate) fn assert_operational(&self, slot: u64, uid: &str) {
-        let mut took = vec![timed(|| self.restart_agent(slot, uid))];
-        while took.last() >= Some(&CHANGE_WITHIN) {
-            assert!(took.len() < TRIES, "the changes took {took:?}");
-            let number = took.len();
-            took.push(timed(|| self.change_configuration(slot, uid, number)));
+        let mut durations = vec![timed(|| self.restart_agent(slot, uid))];
+        while durations.last() >= Some(&CHANGE_TIME_LIMIT) {
+            assert!(
+                durations.len() < ATTEMPTS_MAX,
+                "the changes took {durations:?}"
+            );
+            let attempt = durations.len();
+            durations.push(timed(|| self.change_configuration(slot, uid, attempt)));
         }
     }
 
@@ -135,15 +145,18 @@ impl Cluster {
         let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
-        let path = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
+        let path = format!(
+            "/dispatches/{}",
+            accepted["id"].as_str().expect("the ID should be a string")
+        );
         self.until(slot, &path, "the restart", |view| {
             (view["counts"]["succeeded"] == 1).then_some(())
         });
     }
 
-    fn change_configuration(&self, slot: u64, uid: &str, number: usize) {
+    fn change_configuration(&self, slot: u64, uid: &str, attempt: usize) {
         let (name, selector) = (&uid[28..], format!("service.instance.id={uid}"));
-        let text = format!("again: {number}\n");
+        let text = format!("again: {attempt}\n");
         let hash = self.assign_to(slot, &format!("again-{name}"), &selector, &text);
         let path = format!("/agents/{uid}");
         self.until(
@@ -176,9 +189,9 @@ impl Cluster {
 }
 
 fn timed(work: impl FnOnce()) -> Duration {
-    let began = Instant::now();
+    let started = Instant::now();
     work();
-    began.elapsed()
+    started.elapsed()
 }
 
 /// The last observed value. It is printed if the test fails.

@@ -1,4 +1,6 @@
-//! Checks the content of the tables, in particular that every event is stored exactly once.
+//! Checks the history tables in Postgres, in particular that every event is stored exactly once.
+//!
+//! A *stream* is the sequence of numbered events that a node records between two starts.
 
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
@@ -13,7 +15,7 @@ pub(crate) struct Tables<'a> {
     pub(crate) database: &'a Database,
 }
 
-/// A stream of events in the table.
+/// Statistics of one stream in the table: its row count, its sequence numbers, and the position of its export cursor.
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) id: String,
@@ -29,6 +31,7 @@ impl Tables<'_> {
         self.server.sql(&self.database.name, sql)
     }
 
+    /// Runs a query that returns a single number.
     pub(crate) fn number(&self, sql: &str) -> u64 {
         let printed = self.sql(sql);
         printed
@@ -49,7 +52,7 @@ impl Tables<'_> {
     }
 
     /// Waits until the table has this number of events of a kind.
-    pub(crate) fn until(&self, kind: &str, events: u64) {
+    pub(crate) fn wait_for_events(&self, kind: &str, events: u64) {
         eventually("the events are in the table", 2 * TIMEOUT, || {
             (self.exist() && self.events(kind) >= events).then_some(())
         });
@@ -65,9 +68,13 @@ impl Tables<'_> {
              GROUP BY 1 ORDER BY min(h.at)",
         );
         let stream = |line: &str| {
-            let (id, rest) = line.split_once('|').expect("columns");
-            let mut numbers = rest.split('|').map(|text| text.parse().expect("a number"));
-            let mut next = || numbers.next().expect("a column");
+            let (id, rest) = line
+                .split_once('|')
+                .expect("a row should have several columns");
+            let mut numbers = rest
+                .split('|')
+                .map(|text| text.parse().expect("the column should be a number"));
+            let mut next = || numbers.next().expect("the row should have another column");
             Stream {
                 id: id.replace('-', ""),
                 rows: next(),
@@ -84,7 +91,7 @@ impl Tables<'_> {
     pub(crate) fn assert_complete(&self) -> Vec<Stream> {
         let streams = self.streams();
         for stream in &streams {
-            assert_eq!(stream.rows, stream.distinct, "twice: {stream:?}");
+            assert_eq!(stream.rows, stream.distinct, "duplicate events: {stream:?}");
             let expected = (1, stream.rows, stream.rows);
             assert_eq!(
                 (stream.first, stream.last, stream.cursor),
@@ -95,14 +102,14 @@ impl Tables<'_> {
         streams
     }
 
-    /// Checks the counters of a node against the table, after its only stream was exported completely: every number
-    /// is either in the table exactly once or counted as dropped.
+    /// Checks that every event of a node is either in the table exactly once or counted as dropped in its metrics. The
+    /// node must have only one stream, which must be completely exported.
     pub(crate) fn assert_counters_match(&self, cluster: &Cluster, slot: u64) {
         let streams = self.streams();
         let [stream] = &*streams else {
             panic!("a node that was started once has one stream: {streams:?}");
         };
-        assert_eq!(stream.rows, stream.distinct, "twice: {stream:?}");
+        assert_eq!(stream.rows, stream.distinct, "duplicate events: {stream:?}");
         assert_eq!(stream.last, stream.cursor, "{stream:?}");
         let written = "ampora_history_written_total";
         #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
@@ -123,15 +130,17 @@ impl Tables<'_> {
         );
     }
 
-    /// Checks that every audit record follows an existing one, in any lineage. Returns the number of records.
+    /// Checks that the hash chain of the audit records is unbroken, even across a restore, and that no record is stored
+    /// twice. Returns the number of records.
     pub(crate) fn verified_audit_records(&self) -> u64 {
         let unlinked = self.sql(
             "SELECT lineage, seq FROM audit_events AS this WHERE seq <> 1 AND NOT EXISTS \
              (SELECT FROM audit_events AS before WHERE before.hash = this.previous AND before.seq = this.seq - 1)",
         );
         assert_eq!(unlinked, "", "records whose chain is broken");
-        let twice = "SELECT lineage, seq FROM audit_events GROUP BY 1, 2 HAVING count(*) > 1";
-        assert_eq!(self.sql(twice), "");
+        let duplicates_sql =
+            "SELECT lineage, seq FROM audit_events GROUP BY 1, 2 HAVING count(*) > 1";
+        assert_eq!(self.sql(duplicates_sql), "");
         self.number("SELECT count(*) FROM audit_events")
     }
 }

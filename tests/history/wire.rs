@@ -1,14 +1,14 @@
-//! A TCP connection to a server that tests can interrupt.
+//! A TCP relay in front of a server, with which tests interrupt the connections to that server.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// Bytes that are forwarded at a time.
+/// Maximum number of bytes that are forwarded in one write.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// A connection to a server. Dropping it closes it.
+/// A relay to a local port. Dropping it closes all relayed connections.
 pub(crate) struct Wire {
     endpoint: SocketAddr,
     state: Arc<Mutex<State>>,
@@ -17,13 +17,13 @@ pub(crate) struct Wire {
 #[derive(Default)]
 struct State {
     is_cut: bool,
-    ends: Vec<TcpStream>,
+    sockets: Vec<TcpStream>,
 }
 
 impl Wire {
     pub(crate) fn to(port: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("an address");
-        let endpoint = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("the listener should be bound");
+        let endpoint = listener.local_addr().expect("the listener should be bound");
         let state = Arc::<Mutex<State>>::default();
         let wire = Self {
             endpoint,
@@ -33,7 +33,11 @@ impl Wire {
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // a client whose connection is refused sees the end of the stream
-                drop(relay(client, port, &mut state.lock().expect("unpoisoned")));
+                drop(relay(
+                    client,
+                    port,
+                    &mut state.lock().expect("the lock should not be poisoned"),
+                ));
             }
         });
         wire
@@ -45,15 +49,19 @@ impl Wire {
 
     /// Closes all connections. New connections are closed immediately.
     pub(crate) fn cut(&self) {
-        let mut state = self.state.lock().expect("unpoisoned");
+        let mut state = self.state.lock().expect("the lock should not be poisoned");
         state.is_cut = true;
-        for end in state.ends.drain(..) {
-            drop(end.shutdown(Shutdown::Both));
+        for socket in state.sockets.drain(..) {
+            drop(socket.shutdown(Shutdown::Both));
         }
     }
 
+    /// Accepts new connections again after [`Self::cut`].
     pub(crate) fn reconnect(&self) {
-        self.state.lock().expect("unpoisoned").is_cut = false;
+        self.state
+            .lock()
+            .expect("the lock should not be poisoned")
+            .is_cut = false;
     }
 }
 
@@ -69,10 +77,10 @@ fn relay(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
     }
     let server = TcpStream::connect(("127.0.0.1", port))?;
     state
-        .ends
+        .sockets
         .extend([client.try_clone()?, server.try_clone()?]);
-    let back = (server.try_clone()?, client.try_clone()?);
-    for (from, to) in [(client, server), back] {
+    let reverse = (server.try_clone()?, client.try_clone()?);
+    for (from, to) in [(client, server), reverse] {
         thread::spawn(move || forward(from, to));
     }
     Ok(())

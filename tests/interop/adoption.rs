@@ -1,10 +1,11 @@
-//! A configuration that is adopted from a collector and sent back gives the same effective configuration.
+//! Tests `ampora agents adopt`, which stores a collector's effective configuration on the server. Sending the adopted
+//! configuration back to the collector must not change its effective configuration.
 
 use std::process::Command;
 
 use serde_json::json;
 
-use super::clients::{Settings, StockVersion, Supervisor, Transport};
+use super::clients::{CollectorVersion, Settings, Supervisor, Transport};
 use super::testbed::Testbed;
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
@@ -31,12 +32,13 @@ async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> Stri
         "the collector runs the configuration",
         POLL_TIMEOUT,
         async || {
-            let response = testbed.rest().get(&path).await.try_ok(200)?;
+            let response = testbed.rest().get(&path).await.try_status(200)?;
             let body = response["files"][0]["body"]
                 .as_str()
                 .unwrap_or_default()
                 .to_owned();
-            // The supervisor may report the file first, which has no defaults.
+            // The supervisor may first report the file as it was sent. Only the collector's own report contains
+            // defaults such as `send_batch_size`.
             if body.contains(marker) && body.contains("send_batch_size") {
                 Ok(body)
             } else {
@@ -47,18 +49,18 @@ async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> Stri
     .await
 }
 
-async fn round_trip(stock: StockVersion) {
+async fn check_round_trip(stock: CollectorVersion) {
     let testbed = Testbed::new(&[]).await;
     let assign = async |name: &str, marker: &str| {
         let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": name}, "variables": {"marker": marker}});
         testbed.rest().put("/groups/everyone", &group).await
     };
-    testbed.rest().version("original", ORIGINAL).await;
-    assign("original", "oslo").await.ok(201);
+    testbed.rest().create_version("original", ORIGINAL).await;
+    assign("original", "oslo").await.expect_status(201);
     let settings = Settings {
         stock,
         // The test waits for reports, so the speed of the collector must not matter.
-        apply: "10m",
+        apply_timeout: "10m",
         agent: &["env: {TELEMETRY_RESOURCE_API_KEY: swordfish-0815}"],
         ..Settings::new(&testbed.server.opamp, Transport::WebSocket)
     };
@@ -72,11 +74,11 @@ async fn round_trip(stock: StockVersion) {
     adopt.args([
         "agents", "adopt", uid, "adopted", "--url", &url, "--token", &token,
     ]);
-    for (code, words) in [(0, "TELEMETRY_RESOURCE_API_KEY"), (1, "exists")] {
+    for (code, expected_text) in [(0, "TELEMETRY_RESOURCE_API_KEY"), (1, "exists")] {
         let output = adopt.output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(
-            String::from_utf8_lossy(&output.stderr).contains(words),
+            String::from_utf8_lossy(&output.stderr).contains(expected_text),
             "{output:?}"
         );
     }
@@ -84,7 +86,7 @@ async fn round_trip(stock: StockVersion) {
         .rest()
         .get("/configurations/adopted/versions/1?raw=true")
         .await
-        .ok(200);
+        .expect_status(200);
     let adopted = version["files"][0]["body"].as_str().unwrap();
     for removed in [
         "swordfish",
@@ -104,19 +106,19 @@ async fn round_trip(stock: StockVersion) {
         );
     }
 
-    // Another report in between proves that the last one comes from the adopted configuration.
-    assign("original", "lisbon").await.ok(200);
+    // Switch to another marker first, so that the final report can only come from the adopted configuration.
+    assign("original", "lisbon").await.expect_status(200);
     wait_for_raw_config(&testbed, uid, "lisbon").await;
-    assign("adopted", "unused").await.ok(200);
+    assign("adopted", "unused").await.expect_status(200);
     assert_eq!(wait_for_raw_config(&testbed, uid, "oslo").await, before);
 }
 
 #[tokio::test]
 async fn an_adopted_configuration_changes_nothing() {
-    round_trip(StockVersion::Newest).await;
+    check_round_trip(CollectorVersion::Newest).await;
 }
 
 #[tokio::test]
 async fn an_adopted_configuration_changes_nothing_on_an_older_collector() {
-    round_trip(StockVersion::V0149).await;
+    check_round_trip(CollectorVersion::V0149).await;
 }

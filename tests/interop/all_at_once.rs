@@ -1,4 +1,4 @@
-//! All clients at the same time on one server that is stopped, killed and overloaded during the test.
+//! Runs all clients at the same time against one server, which is repeatedly stopped, killed and overloaded.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ const DURATION_MIN: Duration = Duration::from_secs(120);
 
 /// Time limit until all agents are connected and configured after a fault. The Node.js client waits for half a minute
 /// after a failure, and longer after the next one.
-const RECOVER_WITHIN: Duration = Duration::from_secs(150);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The setting of an overloaded server: it accepts one connection, so all other agents have to wait.
-const REFUSING: &str = "opamp.max_connections=1";
+const OVERLOAD_SETTING: &str = "opamp.max_connections=1";
 
 /// Number of agents that report no rejection: the accepted agent, and Java over HTTP, which waits silently.
 const WITHOUT_REJECTION: usize = 2;
@@ -32,15 +32,15 @@ const LIBRARIES: [(Library, Transport); 8] = [
     (Library::Java, Transport::Http),
 ];
 
-/// The disruption of the server.
+/// A way to disrupt the server.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Stopped,
     Killed,
-    Refusing,
+    Overloaded,
 }
 
-/// All clients.
+/// One agent for each entry in `LIBRARIES`, with its instance UID, and one supervisor.
 struct Clients {
     agents: Vec<(Agent, String)>,
     supervisor: Supervisor,
@@ -69,22 +69,26 @@ impl Clients {
 
     /// Waits until at least `count` agents have lost the server again.
     async fn wait_for_failures(&self, before: &[usize], count: usize) {
-        until("agents have lost the server", RECOVER_WITHIN, async || {
-            let failures = self.failures();
-            let missed = failures.iter().zip(before).filter(|(now, then)| now > then);
-            let text = format!("{before:?}, {failures:?}");
-            (missed.count() >= count).then_some(()).ok_or(text)
-        })
+        until(
+            "agents have lost the server",
+            RECOVERY_TIMEOUT,
+            async || {
+                let failures = self.failures();
+                let increased = failures.iter().zip(before).filter(|(now, then)| now > then);
+                let text = format!("{before:?}, {failures:?}");
+                (increased.count() >= count).then_some(()).ok_or(text)
+            },
+        )
         .await;
     }
 
-    /// Waits until all agents run a configuration that contains `marker` and the server knows it. No agent may have
-    /// changed its identity.
+    /// Waits until all agents run a configuration that contains `marker` and have reported it to the server. No agent
+    /// may have changed its identity.
     async fn wait_for_config(&mut self, testbed: &Testbed, marker: &str) {
         let expected = LIBRARIES.len() + 1;
-        until("all agents are configured", RECOVER_WITHIN, async || {
+        until("all agents are configured", RECOVERY_TIMEOUT, async || {
             let records = testbed.rest().agents().await;
-            let late = records.iter().filter(|record| {
+            let pending = records.iter().filter(|record| {
                 let config = &record["config"];
                 record["state"] != "connected"
                     || record["agent_type"] == ""
@@ -92,22 +96,22 @@ impl Clients {
                     || config["reported_hash"] != config["desired_hash"]
                     || config["status"] != "applied"
             });
-            let late: Vec<_> = late
+            let pending: Vec<_> = pending
                 .map(|record| format!("{} {:#}", record["agent_type"], record["config"]))
                 .collect();
-            let others = self.agents.iter().map(|(agent, _)| agent);
-            let others = others.filter(|agent| !agent.applied_config().contains(marker));
-            let others: Vec<_> = others.map(|agent| agent.library).collect();
-            (records.len() == expected && late.is_empty() && others.is_empty())
+            let outdated = self.agents.iter().map(|(agent, _)| agent);
+            let outdated = outdated.filter(|agent| !agent.applied_config().contains(marker));
+            let outdated: Vec<_> = outdated.map(|agent| agent.library).collect();
+            (records.len() == expected && pending.is_empty() && outdated.is_empty())
                 .then_some(())
-                .ok_or_else(|| format!("{} known, late: {late:#?}, {others:?}", records.len()))
+                .ok_or_else(|| format!("{} known, late: {pending:#?}, {outdated:?}", records.len()))
         })
         .await;
         let records = testbed.rest().agents().await;
         for (agent, uid) in &mut self.agents {
             agent.assert_no_errors();
-            let same = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
-            assert!(records.iter().any(|record| same(&record)), "{agent:?}");
+            let has_uid = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
+            assert!(records.iter().any(|record| has_uid(&record)), "{agent:?}");
         }
         let supervisor = records
             .iter()
@@ -120,9 +124,9 @@ impl Clients {
 
 /// Checks that no agent has sent an invalid message.
 async fn assert_nothing_malformed(testbed: &Testbed) {
-    let (others, _) = testbed.rest().rejected().await;
+    let (other_rejections, _) = testbed.rest().rejection_counts().await;
     assert_eq!(
-        others, 0.0,
+        other_rejections, 0.0,
         "messages were rejected for other reasons than overload"
     );
 }
@@ -132,22 +136,22 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
     let Testbed { server, dir } = testbed;
     let before = clients.failures();
     let stopped = match fault {
-        Fault::Stopped | Fault::Refusing => server.stop().await,
+        Fault::Stopped | Fault::Overloaded => server.stop().await,
         Fault::Killed => server.kill().await,
     };
     clients.wait_for_failures(&before, LIBRARIES.len()).await;
     let server = match fault {
         Fault::Stopped | Fault::Killed => Server::restart(stopped).await,
-        Fault::Refusing => {
-            let refusing = Server::restart(stopped.with(&[REFUSING])).await;
+        Fault::Overloaded => {
+            let overloaded = Server::restart(stopped.with(&[OVERLOAD_SETTING])).await;
             let before = clients.failures();
             clients
                 .wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION)
                 .await;
-            let (others, refused) = refusing.rest.rejected().await;
-            assert_eq!(others, 0.0);
+            let (other_rejections, refused) = overloaded.rest.rejection_counts().await;
+            assert_eq!(other_rejections, 0.0);
             assert!(refused > 0.0, "no agent was rejected");
-            Server::restart(refusing.stop().await.with(&[])).await
+            Server::restart(overloaded.stop().await.with(&[])).await
         }
     };
     Testbed { server, dir }
@@ -157,11 +161,14 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
 async fn clients_survive_all_faults() {
     let mut min_duration = Box::pin(tokio::time::sleep(DURATION_MIN));
     let mut testbed = Testbed::new(&[]).await;
-    testbed.rest().version("edge", &pipeline("round-0")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("round-0"))
+        .await;
     testbed.rest().assign("edge").await;
     let mut clients = Clients::start(&testbed).await;
     clients.wait_for_config(&testbed, "round-0").await;
-    let faults = [Fault::Refusing, Fault::Stopped, Fault::Killed];
+    let faults = [Fault::Overloaded, Fault::Stopped, Fault::Killed];
     for (round, fault) in (1..).zip(faults.into_iter().cycle()) {
         let has_elapsed = tokio::time::timeout(Duration::ZERO, min_duration.as_mut());
         if round > faults.len() && has_elapsed.await.is_ok() {
@@ -170,7 +177,10 @@ async fn clients_survive_all_faults() {
         assert_nothing_malformed(&testbed).await;
         testbed = inject_fault(fault, testbed, &clients).await;
         let marker = format!("round-{round}");
-        testbed.rest().version("edge", &pipeline(&marker)).await;
+        testbed
+            .rest()
+            .create_version("edge", &pipeline(&marker))
+            .await;
         testbed.rest().assign("edge").await;
         clients.wait_for_config(&testbed, &marker).await;
     }

@@ -1,4 +1,4 @@
-//! The real clients: their configuration, and how they are started and stopped.
+//! Configures, starts and stops the official OpAMP supervisor and OpenTelemetry Collector.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,8 @@ impl Transport {
     }
 }
 
-/// Builds a part of the clients if it is outdated. Returns the directory of the programs.
+/// Builds the client program named `part` with `build.sh`, unless it is up to date. Returns the directory of the
+/// programs.
 pub(crate) fn build(part: &str) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/build.sh");
@@ -43,18 +44,18 @@ pub(crate) fn build(part: &str) -> PathBuf {
 ///
 /// The supervisor reports the configuration as applied only after this time. On a busy machine, a collector that
 /// takes longer counts as failed.
-const APPLIES_WITHIN: &str = "8s";
+const APPLY_TIMEOUT: &str = "8s";
 
 /// A version of the official supervisor and collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StockVersion {
+pub(crate) enum CollectorVersion {
     /// The newest version, which most tests use.
     Newest,
     /// Version 0.149, which is still in use.
     V0149,
 }
 
-impl StockVersion {
+impl CollectorVersion {
     /// Builds the supervisor or the collector if it is outdated. Returns the directory of the programs.
     fn build(self, part: &str) -> PathBuf {
         match self {
@@ -72,7 +73,7 @@ impl StockVersion {
     }
 
     /// Returns additional capabilities of the supervisor. Before 0.161, it reports the status of configurations only
-    /// with this setting. From 0.163 on, it does not start with it.
+    /// with this setting. From 0.163 on, it refuses to start if the setting is present.
     fn capabilities(self) -> &'static str {
         match self {
             Self::Newest => "",
@@ -91,11 +92,11 @@ pub(crate) struct Supervisor {
 /// The settings in which supervisors of different tests differ.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    pub(crate) stock: StockVersion,
+    pub(crate) stock: CollectorVersion,
     /// The indented content of the section `server`.
     pub(crate) server: String,
     /// Time within which a collector must be healthy after a change.
-    pub(crate) apply: &'static str,
+    pub(crate) apply_timeout: &'static str,
     /// Additional lines of the section `agent`.
     pub(crate) agent: &'static [&'static str],
 }
@@ -107,9 +108,9 @@ impl Settings {
             Transport::Http => "http",
         };
         Self {
-            stock: StockVersion::Newest,
+            stock: CollectorVersion::Newest,
             server: format!("endpoint: {scheme}://{opamp}/v1/opamp"),
-            apply: APPLIES_WITHIN,
+            apply_timeout: APPLY_TIMEOUT,
             agent: &[],
         }
     }
@@ -129,7 +130,7 @@ impl Supervisor {
         Self::with(dir, &settings)
     }
 
-    /// Like [`Self::start`], over TLS with only the authority in this file.
+    /// Like [`Self::start`], over TLS and trusting only the certificate authority in the file `authority`.
     pub(crate) fn secure(dir: &Path, opamp: &str, transport: Transport, authority: &Path) -> Self {
         let mut settings = Settings::new(opamp, transport);
         settings.server = settings.server.replacen("://", "s://", 1);
@@ -143,7 +144,7 @@ impl Supervisor {
         let Settings {
             stock,
             server,
-            apply,
+            apply_timeout,
             agent,
         } = settings;
         let collector = stock.build("collector").join("otelcol-quiet");
@@ -157,7 +158,7 @@ capabilities:
   reports_available_components: true
 {capabilities}agent:
   executable: {collector}
-  config_apply_timeout: {apply}
+  config_apply_timeout: {apply_timeout}
   bootstrap_timeout: 30s
   orphan_detection_interval: 1s
 {agent}  description:
@@ -172,12 +173,12 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     /// Starts a supervisor with a complete settings file.
-    pub(crate) fn run(dir: &Path, stock: StockVersion, settings: &str) -> Self {
+    pub(crate) fn run(dir: &Path, stock: CollectorVersion, settings: &str) -> Self {
         fs::write(dir.join("supervisor.yaml"), settings).unwrap();
         Self::launch(dir, stock)
     }
 
-    fn launch(dir: &Path, stock: StockVersion) -> Self {
+    fn launch(dir: &Path, stock: CollectorVersion) -> Self {
         let program = stock.build("supervisor").join("opampsupervisor");
         let arguments = ["--config", "supervisor.yaml"];
         Self {
@@ -189,16 +190,16 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     /// Shuts the supervisor down. It stops its collector and sends a disconnect message.
     pub(crate) async fn stop(self) -> PathBuf {
         self.process.signal(Signal::SIGINT);
-        self.process.ended().await;
+        self.process.wait_for_exit().await;
         self.dir
     }
 
     /// Starts a stopped supervisor again with its stored data.
     pub(crate) fn restart(dir: &Path) -> Self {
-        Self::launch(dir, StockVersion::Newest)
+        Self::launch(dir, CollectorVersion::Newest)
     }
 
-    /// Returns the process of the collector, if it is running.
+    /// Returns the process ID of the collector, if it is running.
     pub(crate) fn collector(&self) -> Option<u32> {
         self.process.children().last().copied()
     }
@@ -208,7 +209,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         self.count_in_output("Received remote config from server")
     }
 
-    /// Returns how often the supervisor was told to restart its collector.
+    /// Returns how often the supervisor received a command to restart its collector.
     pub(crate) fn restarts(&self) -> usize {
         self.count_in_output("Received restart command")
     }
@@ -218,8 +219,8 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         self.count_in_output("Agent process exited unexpectedly")
     }
 
-    fn count_in_output(&self, words: &str) -> usize {
-        self.process.output().matches(words).count()
+    fn count_in_output(&self, text: &str) -> usize {
+        self.process.output().matches(text).count()
     }
 }
 
@@ -229,7 +230,7 @@ pub(crate) struct Collector {
     process: Process,
 }
 
-/// A secret in the configuration of a [`Collector`], which must not be shown.
+/// A secret in the configuration of a [`Collector`], which the API must redact.
 pub(crate) const EXTENSION_SECRET: &str = "swordfish-4711";
 
 impl Collector {
@@ -276,7 +277,7 @@ service:
     /// Shuts the collector down.
     pub(crate) async fn stop(self) {
         self.process.signal(Signal::SIGINT);
-        let status = self.process.ended().await;
+        let status = self.process.wait_for_exit().await;
         assert!(status.success(), "the collector ended with {status}");
     }
 }

@@ -1,4 +1,5 @@
-//! Configurations that change, fail and are corrected.
+//! Tests how a real supervisor receives configurations, including versions that fail and are then corrected or
+//! reverted.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use serde_json::json;
 use super::clients::{Supervisor, Transport};
 use super::contact::assert_health_tree;
 use super::server::Server;
-use super::testbed::{PIPELINE_SECRET, REFUSED, Testbed, pipeline};
+use super::testbed::{PIPELINE_SECRET, REJECTED_CONFIG, Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
@@ -24,7 +25,10 @@ pub(crate) async fn start_configured(
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
     // A supervisor that is still starting may overwrite an offer with its initial configuration.
     testbed.wait_effective(&uid, "opamp").await;
-    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("first"))
+        .await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
@@ -38,10 +42,13 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     for (offers, marker) in [(1, "first"), (2, "second")] {
-        let number = testbed.rest().version("edge", &pipeline(marker)).await;
+        let number = testbed
+            .rest()
+            .create_version("edge", &pipeline(marker))
+            .await;
         testbed.rest().assign("edge").await;
         let agent = testbed
-            .agent(
+            .wait_for_agent(
                 uid,
                 "the agent has the new desired version",
                 TIMEOUT,
@@ -60,23 +67,23 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
 }
 
 /// Waits until the agent reports that the desired configuration failed, with an error that contains `words`.
-pub(crate) async fn wait_failed(testbed: &Testbed, uid: &str, words: &str) {
+pub(crate) async fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
     let agent = testbed
-        .agent(uid, "the configuration has failed", POLL_TIMEOUT, |agent| {
+        .wait_for_agent(uid, "the configuration has failed", POLL_TIMEOUT, |agent| {
             let config = &agent["config"];
             config["status"] == "failed" && config["reported_hash"] == config["desired_hash"]
         })
         .await;
     let config = &agent["config"];
     let error = config["error"].as_str().unwrap();
-    assert!(error.contains(words), "{agent:#}");
+    assert!(error.contains(error_text), "{agent:#}");
     assert_eq!(config["drifted"], true, "{agent:#}");
     assert_eq!(config["why"], "failed", "{agent:#}");
     assert_ne!(config["hint"], "", "{agent:#}");
 }
 
 /// Waits until the collector has failed to start two more times. The supervisor starts it every 5 s and reports the
-/// failure. The server could offer the configuration again after each report.
+/// failure. Each report gives a faulty server a chance to offer the configuration again.
 async fn wait_for_failed_starts(supervisor: &Supervisor) {
     let starts = supervisor.failed_starts();
     until("more failed starts", Duration::from_secs(60), async || {
@@ -86,10 +93,10 @@ async fn wait_for_failed_starts(supervisor: &Supervisor) {
     .await;
 }
 
-async fn refused_then_healed(transport: Transport) {
+async fn check_rejected_then_corrected(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = start_configured(&testbed, transport).await;
-    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().create_version("edge", REJECTED_CONFIG).await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, &uid, "exited unexpectedly").await;
     wait_for_failed_starts(&supervisor).await;
@@ -102,7 +109,10 @@ async fn refused_then_healed(transport: Transport) {
     assert_eq!(agent["health"]["healthy"], false, "{agent:#}");
     assert_eq!(agent["config"]["status"], "failed", "{agent:#}");
 
-    testbed.rest().version("edge", &pipeline("healed")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("healed"))
+        .await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     testbed.wait_effective(&uid, "interop.marker: healed").await;
@@ -114,7 +124,7 @@ async fn refused_then_healed(transport: Transport) {
 async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed() {
     let mut testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
-    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().create_version("edge", REJECTED_CONFIG).await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, &uid, "exited unexpectedly").await;
     let stopped = testbed.server.kill().await;
@@ -131,27 +141,30 @@ async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed
 
 #[tokio::test]
 async fn a_configuration_that_a_collector_rejects_is_not_offered_again() {
-    refused_then_healed(Transport::WebSocket).await;
+    check_rejected_then_corrected(Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn a_configuration_that_a_collector_rejects_is_not_offered_again_over_http() {
-    refused_then_healed(Transport::Http).await;
+    check_rejected_then_corrected(Transport::Http).await;
 }
 
-/// The official supervisor keeps a failed configuration. The server must revert it, regardless of how it fails.
+/// The official supervisor keeps a failed configuration. The server must revert it, regardless of how the configuration
+/// fails.
 async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     let testbed = Testbed::new(&["rollout.quarantine_failures=1"]).await;
     let (supervisor, uid) = start_configured(&testbed, transport).await;
     let rest = testbed.rest();
     rest.post("/configurations/edge/versions", version)
         .await
-        .ok(201);
-    let slowly =
+        .expect_status(201);
+    let slow_start =
         json!({"configuration": {"name": "edge"}, "pace": "slow-start", "allow_missing": true});
-    rest.put("/groups/everyone", &slowly).await.ok(200);
+    rest.put("/groups/everyone", &slow_start)
+        .await
+        .expect_status(200);
     let agent = testbed
-        .agent(
+        .wait_for_agent(
             &uid,
             "the agent runs the previous version again",
             POLL_TIMEOUT,
@@ -167,19 +180,19 @@ async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     assert_eq!(agent["config"]["desired"]["version"], 1, "{agent:#}");
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
     testbed.wait_effective(&uid, "interop.marker: first").await;
-    let group = rest.get("/groups/everyone").await.ok(200);
+    let group = rest.get("/groups/everyone").await.expect_status(200);
     assert_eq!(group["quarantined"]["version"], 2, "{group:#}");
     assert_eq!(group["quarantined"]["failures"], 1, "{group:#}");
     assert_eq!(
         supervisor.offers(),
         3,
-        "the first, the broken one, the first"
+        "expected offers: version 1, the broken version, version 1 again"
     );
 }
 
 #[tokio::test]
 async fn a_configuration_that_a_collector_rejects_is_reverted() {
-    let file = json!({"name": "", "content_type": "text/yaml", "body": REFUSED});
+    let file = json!({"name": "", "content_type": "text/yaml", "body": REJECTED_CONFIG});
     for transport in [Transport::WebSocket, Transport::Http] {
         check_reverted(&json!({"files": [file.clone()]}), transport).await;
     }
@@ -206,16 +219,18 @@ async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector
     };
     rest.post(path, &file("text/yaml"))
         .await
-        .problem(422, "invalid_yaml");
+        .assert_problem(422, "invalid_yaml");
     // the server only checks files with a YAML content type, so the agent rejects this one
-    rest.post(path, &file("text/plain")).await.ok(201);
+    rest.post(path, &file("text/plain"))
+        .await
+        .expect_status(201);
     rest.assign("edge").await;
     wait_failed(&testbed, &uid, "yaml").await;
     assert_eq!(supervisor.collector(), collector);
     testbed.wait_effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 2);
 
-    rest.version("edge", &pipeline("healed")).await;
+    rest.create_version("edge", &pipeline("healed")).await;
     rest.assign("edge").await;
     testbed.wait_applied(&uid, TIMEOUT).await;
     testbed.wait_effective(&uid, "interop.marker: healed").await;

@@ -1,19 +1,19 @@
-//! The first connection of an agent, and what the server then knows about it.
+//! Tests the first connection of a supervisor, and the state that the API then returns for it.
 
 use std::path::Path;
 
 use serde_json::Value;
 
-use super::clients::{StockVersion, Supervisor, Transport};
+use super::clients::{CollectorVersion, Supervisor, Transport};
 use super::testbed::{PIPELINE_SECRET, Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
-/// Number of attempts if the supervisor has a race condition. It is rare, so a supervisor that always has it is
-/// broken.
-const RACES_MAX: usize = 4;
+/// Number of attempts in case the supervisor hits the race described at [`check_preassigned_config`]. The race is rare,
+/// so hitting it every time indicates a bug.
+const ATTEMPTS_MAX: usize = 4;
 
 /// Checks the description that every agent reports in its first messages.
-pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: StockVersion) {
+pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: CollectorVersion) {
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
     assert_eq!(agent["agent_version"], stock.version(), "{agent:#}");
@@ -27,8 +27,8 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: Stock
 pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
     let response = until("components are known", TIMEOUT, async || {
-        let response = testbed.rest().get(&path).await.try_ok(200)?;
-        // an agent first reports only their hash
+        let response = testbed.rest().get(&path).await.try_status(200)?;
+        // An agent first reports only the hash of its components.
         let text = response.to_string();
         (!response["components"].is_null())
             .then_some(response)
@@ -50,7 +50,7 @@ pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
 pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/health");
     until("the pipeline is in the health tree", TIMEOUT, async || {
-        let health = testbed.rest().get(&path).await.try_ok(200)?;
+        let health = testbed.rest().get(&path).await.try_status(200)?;
         let text = format!("{health:#}");
         (health["healthy"] == true
             && health["start_time"].is_string()
@@ -61,7 +61,7 @@ pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
     .await;
 }
 
-async fn first_contact(transport: Transport) {
+async fn check_first_connection(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let supervisor = Supervisor::start(
         &testbed.client_dir("agent"),
@@ -70,7 +70,7 @@ async fn first_contact(transport: Transport) {
     );
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    assert_described(&agent, transport, StockVersion::Newest);
+    assert_described(&agent, transport, CollectorVersion::Newest);
     let labels = &agent["labels"];
     assert_eq!(labels["service.instance.id"], agent["instance_uid"]);
     assert_eq!(
@@ -88,7 +88,10 @@ async fn first_contact(transport: Transport) {
         "ReportsAvailableComponents",
         "ReportsHeartbeat",
     ] {
-        assert!(capabilities.iter().any(|known| known == name), "{agent:#}");
+        assert!(
+            capabilities.iter().any(|capability| capability == name),
+            "{agent:#}"
+        );
     }
     assert_eq!(agent["config"]["status"], "unset", "{agent:#}");
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
@@ -104,13 +107,13 @@ async fn first_contact(transport: Transport) {
             .rest()
             .get(&format!("/agents?{query}"))
             .await
-            .ok(200);
+            .expect_status(200);
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
     }
     // no configuration was assigned, so the collector has only the extension
     testbed.wait_effective(uid, "opamp").await;
     testbed
-        .agent(uid, "the agent is healthy", TIMEOUT, |agent| {
+        .wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| {
             agent["health"]["healthy"] == true
         })
         .await;
@@ -119,12 +122,12 @@ async fn first_contact(transport: Transport) {
 
 #[tokio::test]
 async fn a_supervisor_reports_its_state() {
-    first_contact(Transport::WebSocket).await;
+    check_first_connection(Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn a_supervisor_reports_its_state_over_http() {
-    first_contact(Transport::Http).await;
+    check_first_connection(Transport::Http).await;
 }
 
 /// Returns the configuration that the supervisor has passed to its collector.
@@ -137,19 +140,22 @@ fn collector_config(dir: &Path) -> String {
 /// Supervisors assemble their first configuration twice at the same time. If an offer arrives in between, they may
 /// write the older configuration last and still report APPLIED. This cannot be detected from outside and is not a
 /// fault of the server, so the test is repeated.
-async fn configured_at_once(transport: Transport) {
-    for _ in 0..RACES_MAX {
-        if is_configured_at_once(transport).await {
+async fn check_preassigned_config(transport: Transport) {
+    for _ in 0..ATTEMPTS_MAX {
+        if try_preassigned_config(transport).await {
             return;
         }
     }
-    panic!("the supervisor had a race condition {RACES_MAX} times in a row");
+    panic!("the supervisor had a race condition {ATTEMPTS_MAX} times in a row");
 }
 
-/// Returns false if the race condition of the supervisor occurred.
-async fn is_configured_at_once(transport: Transport) -> bool {
+/// Runs one attempt. Returns `false` if the supervisor hit its race condition.
+async fn try_preassigned_config(transport: Transport) -> bool {
     let testbed = Testbed::new(&[]).await;
-    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("first"))
+        .await;
     let group = testbed.rest().assign("edge").await;
     assert_eq!(group["matched"], 0, "{group:#}");
     let dir = testbed.client_dir("agent");
@@ -171,7 +177,11 @@ async fn is_configured_at_once(transport: Transport) -> bool {
     assert_health_tree(&testbed, uid).await;
     assert_components(&testbed, uid).await;
     assert_eq!(supervisor.offers(), 1);
-    let group = testbed.rest().get("/groups/everyone").await.ok(200);
+    let group = testbed
+        .rest()
+        .get("/groups/everyone")
+        .await
+        .expect_status(200);
     assert_eq!(
         (&group["matched"], &group["confirmed"], &group["failed"]),
         (&1.into(), &1.into(), &0.into()),
@@ -181,11 +191,11 @@ async fn is_configured_at_once(transport: Transport) -> bool {
 }
 
 #[tokio::test]
-async fn an_assigned_configuration_waits_for_its_agent() {
-    configured_at_once(Transport::WebSocket).await;
+async fn a_configuration_assigned_in_advance_is_applied() {
+    check_preassigned_config(Transport::WebSocket).await;
 }
 
 #[tokio::test]
-async fn an_assigned_configuration_waits_for_its_agent_over_http() {
-    configured_at_once(Transport::Http).await;
+async fn a_configuration_assigned_in_advance_is_applied_over_http() {
+    check_preassigned_config(Transport::Http).await;
 }

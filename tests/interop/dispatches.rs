@@ -1,4 +1,5 @@
-//! Instructions to agents and the results of their deliveries.
+//! Tests dispatches with a real supervisor. A dispatch is an instruction, such as a restart, with one delivery for each
+//! targeted agent.
 
 use std::time::Duration;
 
@@ -14,10 +15,14 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Creates a dispatch and waits until it is finished.
 pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) -> Value {
-    let accepted = testbed.rest().post("/dispatches", body).await.ok(202);
+    let accepted = testbed
+        .rest()
+        .post("/dispatches", body)
+        .await
+        .expect_status(202);
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let done = until("the dispatch is done", within, async || {
-        let view = testbed.rest().get(&path).await.ok(200);
+        let view = testbed.rest().get(&path).await.expect_status(200);
         let text = format!("{view:#}");
         (view["state"] == "done").then_some(view).ok_or(text)
     });
@@ -33,8 +38,8 @@ pub(crate) fn assert_succeeded(done: &Value, uid: &str) {
     assert_eq!(delivery["agent"], uid, "{done:#}");
     assert_eq!(delivery["state"], "succeeded", "{done:#}");
     assert_eq!(delivery["error"], Value::Null, "{done:#}");
-    for moment in ["queued_at", "sent_at", "finished_at"] {
-        assert!(delivery[moment].is_string(), "{done:#}");
+    for field in ["queued_at", "sent_at", "finished_at"] {
+        assert!(delivery[field].is_string(), "{done:#}");
     }
 }
 
@@ -66,14 +71,14 @@ async fn agents_can_be_restarted_by_selector_over_http() {
     .await;
 }
 
-/// A change of only the start time is written to the log at most once a minute, so this takes longer than the
-/// restart.
+/// If only the start time changes, the server writes it to the Raft log at most once a minute. The new value may
+/// therefore appear well after the restart.
 #[tokio::test]
 async fn a_restart_changes_the_start_time() {
     let testbed = Testbed::new(&[]).await;
     let (_supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let path = format!("/agents/{uid}/health");
-    let started = testbed.rest().get(&path).await.ok(200)["start_time"].take();
+    let started = testbed.rest().get(&path).await.expect_status(200)["start_time"].take();
     assert!(started.is_string());
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     assert_succeeded(&dispatch(&testbed, &body, TIMEOUT).await, &uid);
@@ -81,7 +86,7 @@ async fn a_restart_changes_the_start_time() {
         "the new start time is available",
         POLL_TIMEOUT,
         async || {
-            let health = testbed.rest().get(&path).await.ok(200);
+            let health = testbed.rest().get(&path).await.expect_status(200);
             let text = format!("{started} before, now {health:#}");
             (health["healthy"] == true && health["start_time"] != started)
                 .then_some(())
@@ -111,11 +116,14 @@ async fn a_failed_configuration_can_be_pushed_again_and_applied() {
     let testbed = Testbed::new(&[]).await;
     let dir = testbed.client_dir("agent");
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
-    settings.apply = "1ms";
+    settings.apply_timeout = "1ms";
     let supervisor = Supervisor::with(&dir, &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("first"))
+        .await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, uid, "timeout").await;
     testbed.wait_effective(uid, "interop.marker: first").await;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::clients::{Collector, StockVersion, Supervisor, Transport, build};
+use super::clients::{Collector, CollectorVersion, Supervisor, Transport, build};
 use super::testbed::{Testbed, pipeline};
 use super::wait::TIMEOUT;
 
 const PAGE: &str = include_str!("../../docs/clients.md");
 
-/// Pipelines for an example without any.
+/// Pipelines that complete an example that defines none.
 const PIPELINES: &str = "receivers: {nop: }
 exporters: {nop: }
 service:
@@ -28,7 +28,7 @@ fn blocks(section: &str) -> Vec<&'static str> {
 }
 
 /// Replaces values in a text. The text must contain each of them.
-fn with(text: &str, values: &[(&str, &str)]) -> String {
+fn replace_all(text: &str, values: &[(&str, &str)]) -> String {
     values.iter().fold(text.to_owned(), |text, (old, new)| {
         assert!(text.contains(old), "no {old} in {text}");
         text.replace(old, new)
@@ -41,7 +41,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
     let dir = testbed.client_dir("agent");
     let collector = build("collector").join("otelcol-quiet");
     let store = dir.join("supervisor-store");
-    let settings = with(
+    let settings = replace_all(
         blocks("Supervisor")[0],
         &[
             ("127.0.0.1:4320", &testbed.server.opamp),
@@ -54,7 +54,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
             ),
         ],
     );
-    let _supervisor = Supervisor::run(&dir, StockVersion::Newest, &settings);
+    let _supervisor = Supervisor::run(&dir, CollectorVersion::Newest, &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();
@@ -71,7 +71,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
     }
     testbed
         .rest()
-        .version("edge", &pipeline("documented"))
+        .create_version("edge", &pipeline("documented"))
         .await;
     testbed.rest().assign("edge").await;
     testbed
@@ -79,13 +79,13 @@ async fn a_supervisor_starts_with_the_documented_file() {
         .await;
 }
 
-async fn collector_starts(extension: &str, transport: Transport) {
+async fn check_collector_connects(extension: &str, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let dir = testbed.client_dir("agent");
     let write = |name: &str, text: &str| std::fs::write(Path::new(&dir).join(name), text).unwrap();
     write(
         "extension.yaml",
-        &with(extension, &[("127.0.0.1:4320", &testbed.server.opamp)]),
+        &replace_all(extension, &[("127.0.0.1:4320", &testbed.server.opamp)]),
     );
     write("pipelines.yaml", PIPELINES);
     let _collector = Collector::run(
@@ -100,10 +100,10 @@ async fn collector_starts(extension: &str, transport: Transport) {
 #[tokio::test]
 async fn a_collector_starts_with_the_documented_extension() {
     let blocks = blocks("Extension alone");
-    collector_starts(blocks[0], Transport::WebSocket).await;
+    check_collector_connects(blocks[0], Transport::WebSocket).await;
     // the second block replaces the section `server` of the first one
     let (before, rest) = blocks[0].split_once("    server:\n").unwrap();
     let (_, after) = rest.split_once("    agent_description:").unwrap();
-    let polls = format!("{before}{}    agent_description:{after}", blocks[1]);
-    collector_starts(&polls, Transport::Http).await;
+    let polling_config = format!("{before}{}    agent_description:{after}", blocks[1]);
+    check_collector_connects(&polling_config, Transport::Http).await;
 }

@@ -6,77 +6,95 @@ use super::clients::{Supervisor, Transport};
 use super::testbed::{Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
-async fn check_enrollment(transport: Transport) {
-    let bed = Testbed::new(&["opamp.auth=token"]).await;
-    let body = json!({"name": "edge", "uses": 1, "labels": {"env": "prod"}});
-    let created = bed.rest().post("/enrollment-tokens", &body).await.ok(201);
-    let token = created["token"].as_str().unwrap();
-    let stranger = Supervisor::start(&bed.client_dir("stranger"), &bed.server.opamp, transport);
+/// Checks that a supervisor without a token is rejected, and that the reason is logged.
+async fn check_rejected_without_token(testbed: &Testbed, transport: Transport) {
+    let without_token = Supervisor::start(
+        &testbed.client_dir("stranger"),
+        &testbed.server.opamp,
+        transport,
+    );
     until(
         "an agent without a token is rejected",
         TIMEOUT,
         async || {
-            let (refused, _) = bed.rest().rejected().await;
+            let (refused, _) = testbed.rest().rejection_counts().await;
             (refused >= 1.0).then_some(()).ok_or_else(String::new)
         },
     )
     .await;
-    stranger.stop().await;
+    without_token.stop().await;
     // the agent has tried more than once, but the log contains only one message
-    let refusals = bed.server.refusals();
+    let refusals = testbed.server.refusals();
     assert_eq!(refusals.len(), 1, "{refusals:#?}");
     assert!(refusals[0].contains("127.0.0.1"), "{refusals:#?}");
     assert!(
         refusals[0].contains("it sends no enrollment token"),
         "{refusals:#?}"
     );
-    assert!(bed.rest().agents().await.is_empty());
+    assert!(testbed.rest().agents().await.is_empty());
+}
 
-    bed.rest().version("edge", &pipeline("enrolled")).await;
-    bed.rest().assign("edge").await;
+async fn check_enrollment(transport: Transport) {
+    let testbed = Testbed::new(&["opamp.auth=token"]).await;
+    let body = json!({"name": "edge", "uses": 1, "labels": {"env": "prod"}});
+    let created = testbed
+        .rest()
+        .post("/enrollment-tokens", &body)
+        .await
+        .expect_status(201);
+    let token = created["token"].as_str().unwrap();
+    check_rejected_without_token(&testbed, transport).await;
+
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("enrolled"))
+        .await;
+    testbed.rest().assign("edge").await;
     let supervisor = Supervisor::enrolled(
-        &bed.client_dir("agent"),
-        &bed.server.opamp,
+        &testbed.client_dir("agent"),
+        &testbed.server.opamp,
         transport,
         token,
     );
-    let agent = bed.wait_connected(TIMEOUT).await;
+    let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     // labels of the token take precedence over labels that the agent reports
     assert_eq!(agent["labels"]["env"], "interop");
     assert_eq!(agent["server_labels"], json!({"env": "prod"}));
     for (selector, count) in [("env=prod", 1), ("env=interop", 0)] {
-        let list = bed
+        let list = testbed
             .rest()
             .get(&format!("/agents?selector={selector}"))
             .await;
-        let list = list.ok(200);
+        let list = list.expect_status(200);
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{selector}");
     }
-    bed.wait_applied(uid, POLL_TIMEOUT).await;
+    testbed.wait_applied(uid, POLL_TIMEOUT).await;
 
     // the agent can reconnect with the same token, although the token accepts no further agents
     let dir = supervisor.stop().await;
-    bed.agent(uid, "the agent is disconnected", TIMEOUT, |agent| {
-        agent["state"] != "connected" || transport == Transport::Http
-    })
-    .await;
+    testbed
+        .wait_for_agent(uid, "the agent is disconnected", TIMEOUT, |agent| {
+            agent["state"] != "connected" || transport == Transport::Http
+        })
+        .await;
     let supervisor = Supervisor::restart(&dir);
-    bed.wait_applied(uid, POLL_TIMEOUT).await;
+    testbed.wait_applied(uid, POLL_TIMEOUT).await;
 
-    let (before, _) = bed.rest().rejected().await;
+    let (before, _) = testbed.rest().rejection_counts().await;
     let id = created["id"].as_str().unwrap();
-    bed.rest()
+    testbed
+        .rest()
         .delete(&format!("/enrollment-tokens/{id}"))
         .await
-        .ok(204);
+        .expect_status(204);
     until("the agent is rejected", POLL_TIMEOUT, async || {
-        let (refused, _) = bed.rest().rejected().await;
+        let (refused, _) = testbed.rest().rejection_counts().await;
         (refused > before).then_some(()).ok_or_else(String::new)
     })
     .await;
     if transport == Transport::WebSocket {
-        bed.wait_released(uid).await;
+        testbed.wait_released(uid).await;
     }
     supervisor.stop().await;
 }

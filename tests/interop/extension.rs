@@ -1,12 +1,12 @@
-//! A collector that connects with its own opamp extension.
+//! Tests a collector that connects through its own `opamp` extension, without a supervisor.
 //!
-//! It reports its state but accepts no instructions.
+//! Such a collector reports its state but accepts no instructions.
 
 use serde_json::{Value, json};
 
-use super::clients::{Collector, EXTENSION_SECRET, StockVersion, Transport};
+use super::clients::{Collector, CollectorVersion, EXTENSION_SECRET, Transport};
 use super::contact::{assert_components, assert_described, assert_health_tree};
-use super::server::{Server, Stopped};
+use super::server::{Server, StoppedServer};
 use super::testbed::{Testbed, pipeline};
 use super::wait::{TIMEOUT, until};
 
@@ -24,7 +24,7 @@ async fn check_read_only_agent(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     let agent = testbed.rest().agent(&uid).await;
-    assert_described(&agent, transport, StockVersion::Newest);
+    assert_described(&agent, transport, CollectorVersion::Newest);
     assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
     assert_components(&testbed, &uid).await;
     assert_health_tree(&testbed, &uid).await;
@@ -36,7 +36,7 @@ async fn check_read_only_agent(transport: Transport) {
     assert!(!effective.contains(EXTENSION_SECRET), "{effective}");
 
     let rest = testbed.rest();
-    rest.version("edge", &pipeline("first")).await;
+    rest.create_version("edge", &pipeline("first")).await;
     rest.assign("edge").await;
     let agent = rest.agent(&uid).await;
     assert_eq!(agent["group"], "everyone", "{agent:#}");
@@ -46,7 +46,7 @@ async fn check_read_only_agent(transport: Transport) {
         let body = json!({"action": {action: {}}, "target": {"agent": uid}});
         rest.post("/dispatches", &body)
             .await
-            .problem(409, "lacks_capability");
+            .assert_problem(409, "lacks_capability");
     }
 }
 
@@ -60,7 +60,10 @@ async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_o
     check_read_only_agent(Transport::Http).await;
 }
 
-async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(
+    transport: Transport,
+    stop_server: impl AsyncFn(Server) -> StoppedServer,
+) {
     let mut testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     assert_health_tree(&testbed, &uid).await;
@@ -99,7 +102,7 @@ async fn the_extension_reconnects_after_the_server_was_killed_over_http() {
 async fn wait_for_state(testbed: &Testbed, uid: &str, state: &str) -> Value {
     let what = format!("the agent is {state}");
     testbed
-        .agent(uid, &what, TIMEOUT, |agent| agent["state"] == state)
+        .wait_for_agent(uid, &what, TIMEOUT, |agent| agent["state"] == state)
         .await
 }
 
@@ -140,7 +143,7 @@ async fn a_collector_that_stops_polling_is_stale_and_then_disconnected() {
     let testbed = Testbed::new(&["opamp.heartbeat_window_seconds=6"]).await;
     let (collector, uid) = start(&testbed, Transport::Http).await;
     let (_, mut stale) = tokio::join!(collector.stop(), wait_for_state(&testbed, &uid, "stale"));
-    let seen = stale["last_seen"].take();
-    let gone = wait_for_state(&testbed, &uid, "disconnected").await;
-    assert_eq!(gone["last_seen"], seen, "{gone:#}");
+    let last_seen = stale["last_seen"].take();
+    let disconnected = wait_for_state(&testbed, &uid, "disconnected").await;
+    assert_eq!(disconnected["last_seen"], last_seen, "{disconnected:#}");
 }

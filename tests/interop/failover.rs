@@ -1,6 +1,7 @@
-//! An official supervisor and a cluster whose nodes are killed.
+//! Tests an official supervisor against a cluster whose nodes are killed.
 //!
-//! The supervisor connects to another node through a proxy and is managed there.
+//! The supervisor connects through a proxy. When its node is killed, it must reconnect to another node, which must
+//! continue to manage it.
 
 use std::fs;
 use std::time::Duration;
@@ -20,13 +21,14 @@ const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1
 const SELECTOR: &str = "env=interop";
 
 /// Time limit for the first write after the leader was killed, on a busy machine.
-const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn owner(view: &Value) -> u64 {
     view["owner_node"].as_u64().unwrap()
 }
 
-/// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration.
+/// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration. An
+/// `excluded` of 0 allows any node.
 fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
     let mut found = Value::Null;
     let path = format!("/agents/{uid}");
@@ -37,18 +39,18 @@ fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, ha
         "the agent runs the desired configuration",
         |view| {
             let config = &view["config"];
-            let runs = config["reported_hash"] == hash && config["status"] == "applied";
-            let served = view["state"] == "connected" && view["owner_node"] != excluded;
+            let runs_config = config["reported_hash"] == hash && config["status"] == "applied";
+            let is_served = view["state"] == "connected" && view["owner_node"] != excluded;
             found = view.clone();
-            (runs && served && view["health"]["healthy"] == true).then_some(())
+            (runs_config && is_served && view["health"]["healthy"] == true).then_some(())
         },
     );
     assert_eq!(found["config"]["drifted"], false, "{found:#}");
     found
 }
 
-/// Returns the instance UID of the only agent.
-fn uid(cluster: &Cluster) -> String {
+/// Waits until exactly one agent is listed, and returns its instance UID.
+fn wait_for_only_agent(cluster: &Cluster) -> String {
     let mut uid = String::new();
     cluster.until(1, "/agents", "one agent is connected", |view| {
         let agents = view["items"].as_array()?;
@@ -61,13 +63,13 @@ fn uid(cluster: &Cluster) -> String {
 }
 
 /// Requests a restart and kills the leader after it was accepted. The restart must still succeed.
-fn restart_without_its_leader(cluster: &mut Cluster, uid: &str, owner: u64) {
+fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u64) {
     // the leader is neither the owner of the agent nor the node that receives the request
     let receiver = owner;
     let leader = cluster.other_node(owner);
     if cluster.leader(owner) != leader {
         cluster.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
-        cluster.until(owner, "/cluster", "it leads", |view| {
+        cluster.until(owner, "/cluster", "leadership is transferred", |view| {
             (view["leader_id"] == leader).then_some(())
         });
     }
@@ -99,12 +101,12 @@ fn a_supervisor_is_managed_while_nodes_are_killed() {
     let home = dir.path().join("agent");
     fs::create_dir(&home).unwrap();
     let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
-    let uid = uid(&cluster);
+    let uid = wait_for_only_agent(&cluster);
     let killed = owner(&wait_until_managed(&cluster, 1, &uid, 0, &first));
 
     let addresses = cluster.kill_in_place(killed);
     let other = cluster.other_node(killed);
-    cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
+    cluster.write_until(other, "after-kill", FAILOVER_TIMEOUT);
     let second = cluster.assign_to(other, "edge", SELECTOR, &pipeline("second"));
     let new_owner = owner(&wait_until_managed(&cluster, other, &uid, killed, &second));
     assert_eq!(supervisor.offers(), 2, "each version is offered once");
@@ -112,7 +114,7 @@ fn a_supervisor_is_managed_while_nodes_are_killed() {
     cluster.start_in_place(&addresses);
     cluster.wait_for_three_voters(other);
     let before = supervisor.collector().unwrap();
-    restart_without_its_leader(&mut cluster, &uid, new_owner);
+    check_restart_survives_leader_loss(&mut cluster, &uid, new_owner);
     wait_until_managed(&cluster, new_owner, &uid, 0, &second);
     assert_ne!(supervisor.collector().unwrap(), before, "a new collector");
     assert_eq!((supervisor.restarts(), supervisor.offers()), (1, 2));

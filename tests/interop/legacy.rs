@@ -1,5 +1,7 @@
-//! The obsolete protocol of the crate `otel-opamp-rs` 0.0.14, reproduced byte by byte: a `HEAD` request first, a ULID
-//! of 26 letters as instance UID, and no header before WebSocket messages.
+//! Tests the obsolete protocol of the crate `otel-opamp-rs` 0.0.14, reproduced byte by byte.
+//!
+//! That client starts with a `HEAD` request, uses a 26-character ULID as its instance UID, and omits the header of
+//! WebSocket messages.
 //!
 //! The server must reject it without any effect on other agents.
 
@@ -19,13 +21,13 @@ const REFUSALS: f64 = 2.0;
 /// Longest response that is read, in bytes.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
-/// Returns a protobuf field with less than 128 bytes.
+/// Encodes a length-delimited protobuf field. `content` must be shorter than 128 bytes.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     let head = [number << 3 | 2, u8::try_from(content.len()).unwrap()];
     [&head, content].concat()
 }
 
-/// Returns the first message: UID, sequence number 1, description, capabilities, and health that is false.
+/// Returns the first message: UID, sequence number 1, description, capabilities, and an unhealthy status.
 fn first_message() -> Vec<u8> {
     let value = field(2, &field(1, b"legacy"));
     let attribute = [field(1, b"service.name"), value].concat();
@@ -41,8 +43,8 @@ fn first_message() -> Vec<u8> {
     .concat()
 }
 
-/// Returns the second message, which does not depend on the response: UID, sequence number 2, capabilities, and
-/// health that is true.
+/// Returns the second message, which does not depend on the response: UID, sequence number 2, capabilities, and a
+/// healthy status.
 fn second_message() -> Vec<u8> {
     let uid = field(1, ULID.as_bytes());
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
@@ -87,13 +89,16 @@ fn assert_refused(message: &[u8]) {
 }
 
 async fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
-    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("first"))
+        .await;
     testbed.rest().assign("edge").await;
     let dir = testbed.client_dir("agent");
     let transport = Transport::WebSocket;
     let agent = Agent::start(&dir, &testbed.server.opamp, Library::Go023, transport);
     let uid = agent.uid().await;
-    agent.wait_known(testbed).await;
+    agent.wait_listed(testbed).await;
     agent.wait_applied(testbed, &uid, "first").await;
     (agent, uid)
 }
@@ -109,7 +114,10 @@ async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Ag
     })
     .await;
     assert_eq!(testbed.rest().agents().await.len(), 1);
-    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("second"))
+        .await;
     testbed.rest().assign("edge").await;
     agent.wait_applied(testbed, uid, "second").await;
     assert_eq!(agent.connects(), 1);
@@ -151,12 +159,15 @@ async fn a_legacy_client_is_rejected_over_websocket() {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start_healthy_agent(&testbed).await;
     let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
-    let opening =
+    let upgrade_request =
         b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
-    stream.write_all(opening).await.unwrap();
-    let opened = read(&mut stream, has_complete_head).await;
-    assert!(opened.starts_with(b"HTTP/1.1 101"), "{opened:?}");
+    stream.write_all(upgrade_request).await.unwrap();
+    let upgrade_response = read(&mut stream, has_complete_head).await;
+    assert!(
+        upgrade_response.starts_with(b"HTTP/1.1 101"),
+        "{upgrade_response:?}"
+    );
 
     for body in [first_message(), second_message()] {
         // a binary WebSocket message whose mask is zero
@@ -164,9 +175,9 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         assert!(length < 126);
         let frame = [&[0x82, 0x80 | length, 0, 0, 0, 0], body.as_slice()].concat();
         stream.write_all(&frame).await.unwrap();
-        let whole =
+        let is_complete =
             |response: &[u8]| response.len() > 2 && response.len() >= 2 + usize::from(response[1]);
-        let response = read(&mut stream, whole).await;
+        let response = read(&mut stream, is_complete).await;
         assert_eq!(response[0], 0x82, "{response:?}");
         assert_eq!(response[2], 0, "no header: {response:?}");
         assert_refused(&response[3..]);

@@ -9,22 +9,22 @@ use serde_json::Value;
 use super::clients::Transport;
 use super::configurations::wait_failed;
 use super::library::{Agent, Library};
-use super::server::{Server, Stopped};
+use super::server::{Server, StoppedServer};
 use super::testbed::{Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
-/// Number of polls after which the server would have offered a rejected configuration again.
+/// Number of polls to wait for. A server that wrongly repeats a rejected offer would have done so by then.
 const POLLS: f64 = 3.0;
 
 /// Number of checks without a message after which a client is idle.
 const IDLE_CHECKS: u32 = 100;
 
-/// Time limit for agents that were told to wait for up to a minute.
+/// Time limit for agents that the server has asked to wait for up to a minute.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Time limit for a shutdown of the server. It is shorter than the time after which pings of the Java client end the
 /// connection.
-const STOPS_WITHIN: Duration = Duration::from_secs(6);
+const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Number of attempts on a busy machine.
 const STOP_ATTEMPTS: usize = 3;
@@ -37,11 +37,11 @@ async fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Ag
 }
 
 async fn assign(testbed: &Testbed, yaml: &str) {
-    testbed.rest().version("edge", yaml).await;
+    testbed.rest().create_version("edge", yaml).await;
     testbed.rest().assign("edge").await;
 }
 
-async fn frames(testbed: &Testbed) -> f64 {
+async fn frames_received(testbed: &Testbed) -> f64 {
     let counts = testbed.rest().metric("ampora_opamp_frames_received_total");
     counts.await.into_iter().map(|(_, count)| count).sum()
 }
@@ -51,15 +51,15 @@ fn assert_described(record: &Value, uid: &str, library: Library, transport: Tran
     assert_eq!(record["transport"], transport.name(), "{record:#}");
     assert_eq!(record["agent_type"], library.name(), "{record:#}");
     assert_eq!(record["labels"]["env"], "interop", "{record:#}");
-    let known = record["capabilities"].as_array().unwrap();
-    let known: Vec<_> = known.iter().filter_map(Value::as_str).collect();
-    assert_eq!(known, library.capabilities());
+    let capabilities = record["capabilities"].as_array().unwrap();
+    let capabilities: Vec<_> = capabilities.iter().filter_map(Value::as_str).collect();
+    assert_eq!(capabilities, library.capabilities());
 }
 
-async fn is_configured(library: Library, transport: Transport) {
+async fn check_configuration(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (mut agent, uid) = start(&testbed, library, transport).await;
-    let record = agent.wait_known(&testbed).await;
+    let record = agent.wait_listed(&testbed).await;
     assert_described(&record, &uid, library, transport);
     assert_eq!(record["config"]["status"], "unset", "{record:#}");
     for marker in ["first", "second"] {
@@ -74,9 +74,9 @@ async fn is_configured(library: Library, transport: Transport) {
     assign(&testbed, "refuse-me: true").await;
     wait_failed(&testbed, &uid, "this agent refuses it").await;
     if transport == Transport::Http {
-        let received = frames(&testbed).await;
+        let received = frames_received(&testbed).await;
         until("the agent polls", TIMEOUT, async || {
-            let more = frames(&testbed).await - received;
+            let more = frames_received(&testbed).await - received;
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         })
         .await;
@@ -92,18 +92,18 @@ async fn is_configured(library: Library, transport: Transport) {
 
     agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);
-    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
 }
 
 async fn check_server_restart(
     library: Library,
     transport: Transport,
-    stop_server: impl AsyncFn(Server) -> Stopped,
+    stop_server: impl AsyncFn(Server) -> StoppedServer,
 ) {
     let mut testbed = Testbed::new(&[]).await;
     assign(&testbed, &pipeline("first")).await;
     let (mut agent, uid) = start(&testbed, library, transport).await;
-    agent.wait_known(&testbed).await;
+    agent.wait_listed(&testbed).await;
     let before = agent.wait_applied(&testbed, &uid, "first").await;
     let (offers, connects) = (agent.offers(), agent.connects());
     if agent.is_silent() {
@@ -121,7 +121,7 @@ async fn check_server_restart(
         wait_for_idle_reconnect(&testbed, &agent, connects).await;
     }
     let after = testbed
-        .agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
+        .wait_for_agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
             after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
         })
         .await;
@@ -138,17 +138,17 @@ async fn check_server_restart(
     assign(&testbed, &pipeline("second")).await;
     agent.wait_applied(&testbed, &uid, "second").await;
     assert_eq!(testbed.rest().agents().await.len(), 1);
-    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
     agent.assert_no_errors();
 }
 
-/// Waits until no agent has sent anything for a while. Otherwise, the next server would first receive the messages
-/// that could not be sent before.
+/// Waits until no agent has sent anything for a while. Otherwise an agent would queue messages during the outage and
+/// send them to the restarted server.
 async fn wait_until_all_idle(testbed: &Testbed) {
-    let received = Cell::new((frames(testbed).await, 0));
+    let received = Cell::new((frames_received(testbed).await, 0));
     until("all agents are idle", TIMEOUT, async || {
         let (count, checks) = received.get();
-        let now = frames(testbed).await;
+        let now = frames_received(testbed).await;
         let checks = if now == count { checks + 1 } else { 0 };
         received.set((now, checks));
         (checks >= IDLE_CHECKS).then_some(()).ok_or(now.to_string())
@@ -176,8 +176,8 @@ macro_rules! clients {
             use super::{Library, Server, Transport};
 
             #[tokio::test]
-            async fn is_configured() {
-                super::is_configured(Library::$library, Transport::$transport).await;
+            async fn receives_configurations() {
+                super::check_configuration(Library::$library, Transport::$transport).await;
             }
 
             #[tokio::test]
@@ -209,10 +209,10 @@ clients! {
 async fn check_disconnect(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start(&testbed, library, transport).await;
-    agent.wait_known(&testbed).await;
+    agent.wait_listed(&testbed).await;
     agent.stop().await;
     testbed.wait_released(&uid).await;
-    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
     assert_eq!(testbed.rest().agents().await.len(), 1);
 }
 
@@ -251,7 +251,7 @@ async fn a_java_agent_is_served_once_it_has_reported_its_description() {
     })
     .await;
     assert!(testbed.rest().agents().await.is_empty());
-    agent.wait_known(&testbed).await;
+    agent.wait_listed(&testbed).await;
     let record = agent.wait_applied(&testbed, &uid, "first").await;
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
 }
@@ -262,8 +262,8 @@ async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
     for _ in 0..STOP_ATTEMPTS {
         let testbed = Testbed::new(&[]).await;
         let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket).await;
-        agent.wait_known(&testbed).await;
-        let stopped = tokio::time::timeout(STOPS_WITHIN, testbed.server.stop());
+        agent.wait_listed(&testbed).await;
+        let stopped = tokio::time::timeout(STOP_TIMEOUT, testbed.server.stop());
         if stopped.await.is_ok() {
             return;
         }
@@ -271,15 +271,15 @@ async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
     panic!("the server waited {STOP_ATTEMPTS} times");
 }
 
-/// Agents above the limit receive UNAVAILABLE in a message. They wait as long as they are told or as their library
-/// decides, and are accepted when another agent has left.
+/// Agents above the limit receive UNAVAILABLE in a message. They retry after the delay that the server or their library
+/// sets, and are accepted when another agent has left.
 #[tokio::test]
 async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     let mut testbed = Testbed::new(&["agents.max=1"]).await;
     assign(&testbed, &pipeline("first")).await;
     let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket).await;
     testbed.wait_connected(TIMEOUT).await;
-    let mut waiting = Vec::new();
+    let mut rejected_agents = Vec::new();
     for (library, transport) in [
         (Library::Go025, Transport::Http),
         (Library::Node, Transport::Http),
@@ -296,22 +296,22 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         })
         .await;
         let uid = agent.uid().await;
-        waiting.push((agent, uid));
+        rejected_agents.push((agent, uid));
     }
-    let known = testbed.rest().agents().await;
-    assert_eq!(known.len(), 1, "{known:#?}");
-    assert_eq!(known[0]["instance_uid"], first);
-    let (others, _) = testbed.rest().rejected().await;
-    assert_eq!(others, 0.0);
+    let listed = testbed.rest().agents().await;
+    assert_eq!(listed.len(), 1, "{listed:#?}");
+    assert_eq!(listed[0]["instance_uid"], first);
+    let (other_rejections, _) = testbed.rest().rejection_counts().await;
+    assert_eq!(other_rejections, 0.0);
 
     testbed.server = Server::restart(testbed.server.stop().await.with(&[])).await;
-    for (agent, uid) in &waiting {
-        until("the agent is known", ADMISSION_TIMEOUT, async || {
+    for (agent, uid) in &rejected_agents {
+        until("the agent is listed", ADMISSION_TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
-            let known = agents
+            let is_listed = agents
                 .iter()
-                .any(|known| known["instance_uid"] == uid.as_str());
-            known.then_some(()).ok_or(format!("{agents:#?}"))
+                .any(|record| record["instance_uid"] == uid.as_str());
+            is_listed.then_some(()).ok_or(format!("{agents:#?}"))
         })
         .await;
         agent.wait_applied(&testbed, uid, "first").await;

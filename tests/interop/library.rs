@@ -1,6 +1,6 @@
-//! Small agents based on public client libraries.
+//! Runs small agents that are built on the public OpAMP client libraries.
 //!
-//! There is one program for each library, and all of them have the same output.
+//! There is one program for each library, and all of them print their events in the same format.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -90,11 +90,11 @@ impl Agent {
         library: Library,
         transport: Transport,
     ) -> Self {
-        let more: &[&str] = match library {
+        let extra_args: &[&str] = match library {
             Library::Java => &["restless"],
             Library::Go025 | Library::Go023 | Library::Node | Library::Python => &[],
         };
-        Self::with(dir, opamp, library, transport, more)
+        Self::with(dir, opamp, library, transport, extra_args)
     }
 
     fn with(
@@ -102,7 +102,7 @@ impl Agent {
         opamp: &str,
         library: Library,
         transport: Transport,
-        more: &[&str],
+        extra_args: &[&str],
     ) -> Self {
         let scheme = match transport {
             Transport::WebSocket => "ws",
@@ -111,9 +111,9 @@ impl Agent {
         let name = library.name();
         let program = build(name).join(name);
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
-        let arguments = [&[endpoint.as_str(), name], more].concat();
+        let arguments = [&[endpoint.as_str(), name], extra_args].concat();
         let process = Process::start("agent", &program, &arguments, dir);
-        Self::of(process, dir, library, transport)
+        Self::from_process(process, dir, library, transport)
     }
 
     /// Starts an agent based on Go that uses TLS and trusts the authority in this file.
@@ -125,13 +125,13 @@ impl Agent {
         let name = Library::Go023.name();
         let program = build(name).join(name).display().to_string();
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
-        let trusts = format!("SSL_CERT_FILE={}", authority.display());
-        let arguments = [trusts.as_str(), &program, &endpoint, name];
+        let ca_variable = format!("SSL_CERT_FILE={}", authority.display());
+        let arguments = [ca_variable.as_str(), &program, &endpoint, name];
         let process = Process::start("agent", Path::new("env"), &arguments, dir);
-        Self::of(process, dir, Library::Go023, transport)
+        Self::from_process(process, dir, Library::Go023, transport)
     }
 
-    fn of(process: Process, dir: &Path, library: Library, transport: Transport) -> Self {
+    fn from_process(process: Process, dir: &Path, library: Library, transport: Transport) -> Self {
         Self {
             process,
             dir: dir.to_owned(),
@@ -153,8 +153,8 @@ impl Agent {
             uid.map(|uid| uid.replace('-', "")).ok_or(printed)
         });
         let uid = uid.await;
-        let cuts = [0..8, 8..12, 12..16, 16..20, 20..32];
-        cuts.map(|cut| uid[cut].to_owned()).join("-")
+        let groups = [0..8, 8..12, 12..16, 16..20, 20..32];
+        groups.map(|group| uid[group].to_owned()).join("-")
     }
 
     /// Changes the state of an agent, so that it sends a message.
@@ -192,17 +192,17 @@ impl Agent {
         self.count_lines_starting_with("connected")
     }
 
-    fn count_lines_starting_with(&self, what: &str) -> usize {
+    fn count_lines_starting_with(&self, prefix: &str) -> usize {
         let printed = self.process.output();
         printed
             .lines()
-            .filter(|line| line.starts_with(what))
+            .filter(|line| line.starts_with(prefix))
             .count()
     }
 
     /// Checks that the agent is running, has kept its instance UID and has received no error.
     pub(crate) fn assert_no_errors(&mut self) {
-        self.process.check_alive();
+        self.process.assert_running();
         let printed = self.process.output();
         for word in ["rekeyed ", "error ", "cannot start "] {
             let received = printed.lines().any(|line| line.starts_with(word));
@@ -210,12 +210,12 @@ impl Agent {
         }
     }
 
-    /// Waits until the server knows the agent and returns its record.
-    pub(crate) async fn wait_known(&self, testbed: &Testbed) -> Value {
+    /// Waits until the server lists the agent as connected, and returns its record.
+    pub(crate) async fn wait_listed(&self, testbed: &Testbed) -> Value {
         if self.is_silent() {
             until("the agent is connected", TIMEOUT, async || {
-                let seen = self.connects();
-                (seen > 0)
+                let connects = self.connects();
+                (connects > 0)
                     .then_some(())
                     .ok_or_else(|| self.process.output())
             })
@@ -225,7 +225,8 @@ impl Agent {
         testbed.wait_connected(TIMEOUT).await
     }
 
-    /// Waits until the server reports that the agent runs the desired configuration, and the agent agrees.
+    /// Waits until the server reports that the agent runs the desired configuration, and the agent's own copy contains
+    /// `marker`.
     pub(crate) async fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
         let is_applied = |agent: &Value| {
             let config = &agent["config"];
@@ -236,7 +237,7 @@ impl Agent {
                 && config["drifted"] == false
         };
         testbed
-            .agent(
+            .wait_for_agent(
                 uid,
                 "the configuration is applied",
                 POLL_TIMEOUT,
@@ -248,6 +249,6 @@ impl Agent {
     /// Shuts the agent down.
     pub(crate) async fn stop(self) {
         self.process.signal(Signal::SIGINT);
-        self.process.ended().await;
+        self.process.wait_for_exit().await;
     }
 }

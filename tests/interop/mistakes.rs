@@ -1,4 +1,4 @@
-//! Common mistakes of operators with real supervisors. The reported error must point to the cause.
+//! Reproduces common operator mistakes with real supervisors. The reported error must point to the cause.
 
 use super::clients::{Settings, Supervisor, Transport};
 use super::configurations::wait_failed;
@@ -21,7 +21,7 @@ async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
     );
     testbed
         .rest()
-        .version("edge", &(extension + &pipeline("direct")))
+        .create_version("edge", &(extension + &pipeline("direct")))
         .await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, uid, "extension `opamp`").await;
@@ -29,14 +29,17 @@ async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
 
 /// A collector exits if its port is in use, regardless of its configuration.
 #[tokio::test]
-async fn the_error_names_a_port_in_use_or_the_log_that_does() {
+async fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
     let testbed = Testbed::new(&[]).await;
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let port_holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = port_holder.local_addr().unwrap().port();
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     for (name, agent) in [
-        ("silent", &[][..]),
-        ("telling", &["collector_crash_log_snippet_kib: 1024"][..]),
+        ("without-snippet", &[][..]),
+        (
+            "with-snippet",
+            &["collector_crash_log_snippet_kib: 1024"][..],
+        ),
     ] {
         settings.agent = agent;
         let dir = testbed.client_dir(name);
@@ -44,17 +47,17 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
         let agent = testbed.wait_connected(TIMEOUT).await;
         let uid = agent["instance_uid"].as_str().unwrap().to_owned();
         let yaml = pipeline(name).replace("127.0.0.1:0", &format!("127.0.0.1:{port}"));
-        testbed.rest().version("edge", &yaml).await;
+        testbed.rest().create_version("edge", &yaml).await;
         testbed.rest().assign("edge").await;
         wait_failed(&testbed, &uid, "exited unexpectedly").await;
         let view = testbed
-            .agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| {
+            .wait_for_agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| {
                 agent["health"]["healthy"] == false
             })
             .await;
         let (health, config) = (&view["health"], &view["config"]);
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-        if name == "telling" {
+        if name == "with-snippet" {
             for error in [text(&health["last_error"]), text(&config["error"])] {
                 assert!(error.contains("address already in use"), "{view:#}");
             }
@@ -74,7 +77,7 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
             .rest()
             .delete(&format!("/agents/{uid}"))
             .await
-            .ok(204);
+            .expect_status(204);
         until("the agent is removed", TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
             agents

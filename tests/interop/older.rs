@@ -1,19 +1,19 @@
-//! An older supervisor and collector that are still in use, with all actions of operators.
+//! Tests configuration changes and restarts with version 0.149 of the supervisor and collector, which is still in use.
 
 use serde_json::json;
 
-use super::clients::{Settings, StockVersion, Supervisor, Transport};
+use super::clients::{CollectorVersion, Settings, Supervisor, Transport};
 use super::configurations::wait_failed;
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::dispatches::{assert_succeeded, dispatch};
-use super::testbed::{REFUSED, Testbed, pipeline};
+use super::testbed::{REJECTED_CONFIG, Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
 #[tokio::test]
 async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
-    settings.stock = StockVersion::V0149;
+    settings.stock = CollectorVersion::V0149;
     let supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     assert_described(&agent, Transport::WebSocket, settings.stock);
@@ -21,16 +21,16 @@ async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     assert_components(&testbed, uid).await;
 
     let rest = testbed.rest();
-    rest.version("edge", &pipeline("first")).await;
+    rest.create_version("edge", &pipeline("first")).await;
     rest.assign("edge").await;
     testbed.wait_applied(uid, TIMEOUT).await;
     testbed.wait_effective(uid, "interop.marker: first").await;
     assert_health_tree(&testbed, uid).await;
 
-    rest.version("edge", REFUSED).await;
+    rest.create_version("edge", REJECTED_CONFIG).await;
     rest.assign("edge").await;
     wait_failed(&testbed, uid, "exited unexpectedly").await;
-    rest.version("edge", &pipeline("healed")).await;
+    rest.create_version("edge", &pipeline("healed")).await;
     rest.assign("edge").await;
     testbed.wait_effective(uid, "interop.marker: healed").await;
     testbed.wait_applied(uid, POLL_TIMEOUT).await;

@@ -28,7 +28,8 @@ impl Process {
             .append(true)
             .open(&log)
             .unwrap();
-        // processes that a script starts in the background ignore SIGINT, and child processes inherit that
+        // `env --default-signal` resets SIGINT. Processes that a script starts in the background ignore this signal,
+        // and their children inherit that.
         let mut command = Command::new("setpriv");
         let variables = std::env::vars_os().map(|(name, _)| name);
         for name in variables.filter(|name| name.to_string_lossy().contains("AMPORA_")) {
@@ -54,17 +55,17 @@ impl Process {
     }
 
     /// Waits until the process has ended by itself.
-    pub(crate) async fn ended(self) -> ExitStatus {
-        self.ended_within(TIMEOUT).await
+    pub(crate) async fn wait_for_exit(self) -> ExitStatus {
+        self.wait_for_exit_within(TIMEOUT).await
     }
 
-    /// Like [`Self::ended`], with another time limit.
-    pub(crate) async fn ended_within(self, within: Duration) -> ExitStatus {
+    /// Like [`Self::wait_for_exit`], with another time limit.
+    pub(crate) async fn wait_for_exit_within(self, within: Duration) -> ExitStatus {
         let what = format!("{} has ended", self.name);
         let cell = std::cell::RefCell::new(self);
         until(&what, within, async || {
             let status = cell.borrow_mut().child.try_wait().unwrap();
-            status.ok_or_else(|| "it runs".to_owned())
+            status.ok_or_else(|| "still running".to_owned())
         })
         .await
     }
@@ -74,7 +75,7 @@ impl Process {
     }
 
     /// Panics if the process has ended.
-    pub(crate) fn check_alive(&mut self) {
+    pub(crate) fn assert_running(&mut self) {
         if let Some(status) = self.child.try_wait().unwrap() {
             panic!("{} has ended with {status}\n{}", self.name, self.output());
         }

@@ -1,8 +1,8 @@
-//! Features of newer supervisors and collectors: they revert a failed configuration themselves, and report the
-//! original files.
+//! Tests two features of newer clients: supervisors that revert a failed configuration themselves, and collectors that
+//! report their original configuration files.
 
 use super::clients::{Collector, Settings, Supervisor, Transport};
-use super::testbed::{REFUSED, Testbed, pipeline};
+use super::testbed::{REJECTED_CONFIG, Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
 /// Starts a supervisor and waits until it runs the first version.
@@ -10,13 +10,16 @@ async fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor
     let supervisor = Supervisor::with(&testbed.client_dir("agent"), settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
-    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("first"))
+        .await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
 }
 
-/// After a failure, the supervisor reports the previous version as applied. The server must show the agent as failed,
+/// After a failure, the supervisor reports the previous version as applied. The server must report the agent as failed,
 /// and must not offer the version again.
 #[tokio::test]
 async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
@@ -24,13 +27,13 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
     // The rollback is reported after this time. From 6 s on, the server assumes a slow start-up and retries once.
-    settings.apply = "4s";
+    settings.apply_timeout = "4s";
     let (supervisor, uid) = start_configured(&testbed, &settings).await;
     // If the collector starts slowly, the first version is offered twice.
     let offers = supervisor.offers();
-    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().create_version("edge", REJECTED_CONFIG).await;
     testbed.rest().assign("edge").await;
-    let is_back = |agent: &serde_json::Value| {
+    let has_reverted = |agent: &serde_json::Value| {
         let config = &agent["config"];
         config["status"] == "failed"
             && config["why"] == "failed"
@@ -38,18 +41,22 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
             && agent["health"]["healthy"] == true
     };
     let agent = testbed
-        .agent(
+        .wait_for_agent(
             &uid,
             "the agent has reverted the version",
             POLL_TIMEOUT,
-            is_back,
+            has_reverted,
         )
         .await;
     let error = agent["config"]["error"].as_str().unwrap();
     assert!(error.contains("exited unexpectedly"), "{agent:#}");
     testbed.wait_effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), offers + 1);
-    let group = testbed.rest().get("/groups/everyone").await.ok(200);
+    let group = testbed
+        .rest()
+        .get("/groups/everyone")
+        .await
+        .expect_status(200);
     assert_eq!(
         (&group["confirmed"], &group["failed"]),
         (&0.into(), &1.into()),
@@ -83,7 +90,7 @@ service:
     let uid = agent["instance_uid"].as_str().unwrap();
     testbed.wait_effective(uid, "reports_raw_config").await;
     let path = format!("/agents/{uid}/effective-config");
-    let view = testbed.rest().get(&path).await.ok(200);
+    let view = testbed.rest().get(&path).await.expect_status(200);
     let names: Vec<_> = view["files"]
         .as_array()
         .unwrap()
@@ -99,32 +106,33 @@ mod nightly {
 
     use super::*;
 
-    /// A supervisor is the canary of a rollout whose version stops its collector.
-    async fn canary_fails(options: &'static [&'static str]) {
+    /// Rolls out a version that makes the collector exit, with a supervisor in the first stage, and checks the
+    /// rollback.
+    async fn check_failing_canary(options: &'static [&'static str]) {
         let testbed = Testbed::new(&[]).await;
         let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
         settings.agent = options;
         let (_supervisor, uid) = start_configured(&testbed, &settings).await;
         let rest = testbed.rest();
-        rest.version("edge", REFUSED).await;
+        rest.create_version("edge", REJECTED_CONFIG).await;
         let plan = json!({
             "group": "everyone",
             "configuration": {"name": "edge"},
-            "replaces": rest.get("/groups/everyone").await.ok(200)["rollout"],
+            "replaces": rest.get("/groups/everyone").await.expect_status(200)["rollout"],
             "allow_missing": true,
             "stages": [{"percent": 10, "soak_seconds": 600}, {"percent": 100}],
         });
-        let started = rest.post("/rollouts", &plan).await.ok(201);
+        let started = rest.post("/rollouts", &plan).await.expect_status(201);
         let path = format!("/rollouts/{}", started["id"].as_str().unwrap());
         crate::interop::wait::until("the rollback", POLL_TIMEOUT, async || {
-            let rollout = rest.get(&path).await.ok(200);
+            let rollout = rest.get(&path).await.expect_status(200);
             (rollout["state"] == "rolled_back")
                 .then_some(())
                 .ok_or(rollout.to_string())
         })
         .await;
         testbed
-            .agent(&uid, "the collector runs again", POLL_TIMEOUT, |agent| {
+            .wait_for_agent(&uid, "the collector runs again", POLL_TIMEOUT, |agent| {
                 let config = &agent["config"];
                 config["status"] == "applied"
                     && config["reported_hash"] == started["from"]["hash"]
@@ -132,7 +140,7 @@ mod nightly {
             })
             .await;
         testbed.wait_effective(&uid, "interop.marker: first").await;
-        let rollout = rest.get(&path).await.ok(200);
+        let rollout = rest.get(&path).await.expect_status(200);
         assert_eq!(rollout["stages"][0]["failed"], 1, "{rollout:#}");
         assert_eq!(rollout["stages"][1]["state"], "pending");
         let message = rollout["failures"][0]["message"].as_str().unwrap();
@@ -141,11 +149,11 @@ mod nightly {
 
     #[tokio::test]
     async fn a_gate_restores_a_supervisor_that_keeps_a_failed_version() {
-        canary_fails(&[]).await;
+        check_failing_canary(&[]).await;
     }
 
     #[tokio::test]
     async fn a_gate_records_the_failure_of_a_supervisor_that_reverts_itself() {
-        canary_fails(&["automatic_config_rollback: true"]).await;
+        check_failing_canary(&["automatic_config_rollback: true"]).await;
     }
 }

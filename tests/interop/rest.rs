@@ -21,13 +21,13 @@ pub(crate) struct ApiResponse {
 
 impl ApiResponse {
     /// Returns the body. The response must have this status.
-    pub(crate) fn ok(self, status: u16) -> Value {
+    pub(crate) fn expect_status(self, status: u16) -> Value {
         assert_eq!(self.status, status, "{:#}", self.body);
         self.body
     }
 
-    /// Like [`Self::ok`], but returns an error for any other status, so that the caller can retry.
-    pub(crate) fn try_ok(self, status: u16) -> Result<Value, String> {
+    /// Like [`Self::expect_status`], but returns an error for any other status, so that the caller can retry.
+    pub(crate) fn try_status(self, status: u16) -> Result<Value, String> {
         if self.status == status {
             Ok(self.body)
         } else {
@@ -36,7 +36,7 @@ impl ApiResponse {
     }
 
     /// Checks the status and the code of an error.
-    pub(crate) fn problem(self, status: u16, code: &str) {
+    pub(crate) fn assert_problem(self, status: u16, code: &str) {
         assert_eq!(
             (self.status, self.body["code"].as_str()),
             (status, Some(code)),
@@ -88,10 +88,13 @@ impl Rest {
     }
 
     /// Creates a version of a configuration from YAML and returns its number.
-    pub(crate) async fn version(&self, name: &str, yaml: &str) -> u64 {
+    pub(crate) async fn create_version(&self, name: &str, yaml: &str) -> u64 {
         let path = format!("/configurations/{name}/versions");
         let body = Some(("text/yaml", yaml.to_owned()));
-        let response = self.send(Method::POST, &path, body).await.ok(201);
+        let response = self
+            .send(Method::POST, &path, body)
+            .await
+            .expect_status(201);
         response["version"].as_u64().unwrap()
     }
 
@@ -104,12 +107,12 @@ impl Rest {
     }
 
     pub(crate) async fn agents(&self) -> Vec<Value> {
-        let list = self.get("/agents").await.ok(200);
+        let list = self.get("/agents").await.expect_status(200);
         list["items"].as_array().unwrap().clone()
     }
 
     pub(crate) async fn agent(&self, uid: &str) -> Value {
-        self.get(&format!("/agents/{uid}")).await.ok(200)
+        self.get(&format!("/agents/{uid}")).await.expect_status(200)
     }
 
     /// Returns the samples of a metric with their labels.
@@ -126,14 +129,14 @@ impl Rest {
     }
 
     /// Returns two counts of rejected messages: those with any reason except `overload`, and those with `overload`.
-    pub(crate) async fn rejected(&self) -> (f64, f64) {
+    pub(crate) async fn rejection_counts(&self) -> (f64, f64) {
         let counts = self.metric("ampora_opamp_frames_rejected_total").await;
         let overload = |labels: &str| labels.contains("\"overload\"");
-        let sum = |wanted: bool| {
-            let chosen = counts
+        let sum = |is_overload: bool| {
+            let matching = counts
                 .iter()
-                .filter(|(labels, _)| overload(labels) == wanted);
-            chosen.map(|(_, count)| count).sum()
+                .filter(|(labels, _)| overload(labels) == is_overload);
+            matching.map(|(_, count)| count).sum()
         };
         (sum(false), sum(true))
     }

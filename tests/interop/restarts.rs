@@ -1,34 +1,37 @@
-//! Servers and agents that stop and start again.
+//! Tests that an agent's state survives a restart of the server or of its supervisor.
 
 use serde_json::Value;
 
 use super::clients::{Supervisor, Transport};
 use super::configurations::start_configured;
-use super::server::{Server, Stopped};
+use super::server::{Server, StoppedServer};
 use super::testbed::{Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT};
 
-/// Returns the fields of an agent that must be the same before and after.
+/// Returns the fields of an agent that a restart of the server must not change.
 fn stable_fields(agent: &Value) -> Value {
-    let mut kept = agent.clone();
-    let fields = kept.as_object_mut().unwrap();
+    let mut stable = agent.clone();
+    let fields = stable.as_object_mut().unwrap();
     for volatile in ["fence", "last_seen", "last_seen_exact", "last_change"] {
         fields.remove(volatile);
     }
-    kept["health"].as_object_mut().unwrap().remove("since");
-    kept
+    stable["health"].as_object_mut().unwrap().remove("since");
+    stable
 }
 
 /// Like [`stable_fields`], for an agent that was restarted. Its supervisor then uses another port for the collector.
 fn stable_fields_after_restart(agent: &Value) -> Value {
-    let mut kept = stable_fields(agent);
-    let config = kept["config"].as_object_mut().unwrap();
+    let mut stable = stable_fields(agent);
+    let config = stable["config"].as_object_mut().unwrap();
     config.remove("effective_hash");
-    kept
+    stable
 }
 
 /// Stops the server with `stop_server` and starts it again on the same port.
-async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(
+    transport: Transport,
+    stop_server: impl AsyncFn(Server) -> StoppedServer,
+) {
     let mut testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = start_configured(&testbed, transport).await;
     let before = testbed.rest().agent(&uid).await;
@@ -36,9 +39,9 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
 
     let stopped = stop_server(testbed.server).await;
     testbed.server = Server::restart(stopped).await;
-    let kept_at_once = testbed.rest().agent(&uid).await;
+    let after_restart = testbed.rest().agent(&uid).await;
     for field in ["labels", "config", "group", "first_seen"] {
-        assert_eq!(kept_at_once[field], before[field], "{field}");
+        assert_eq!(after_restart[field], before[field], "{field}");
     }
 
     let after = testbed.wait_connected(POLL_TIMEOUT).await;
@@ -51,7 +54,10 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
         (collector, offers)
     );
 
-    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("second"))
+        .await;
     testbed.rest().assign("edge").await;
     testbed.wait_effective(&uid, "interop.marker: second").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
@@ -84,14 +90,17 @@ async fn a_supervisor_disconnects_and_reconnects() {
     let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
-    let gone = testbed.wait_released(&uid).await;
-    assert_eq!(gone["group"], "everyone", "{gone:#}");
+    let disconnected = testbed.wait_released(&uid).await;
+    assert_eq!(disconnected["group"], "everyone", "{disconnected:#}");
 
-    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline("second"))
+        .await;
     testbed.rest().assign("edge").await;
-    let waiting = testbed.rest().agent(&uid).await;
-    assert_eq!(waiting["config"]["why"], "offline", "{waiting:#}");
-    assert_eq!(waiting["config"]["drifted"], true, "{waiting:#}");
+    let offline = testbed.rest().agent(&uid).await;
+    assert_eq!(offline["config"]["why"], "offline", "{offline:#}");
+    assert_eq!(offline["config"]["drifted"], true, "{offline:#}");
 
     let supervisor = Supervisor::restart(&dir);
     let after = testbed.wait_connected(TIMEOUT).await;
@@ -110,7 +119,7 @@ async fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
     let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
     testbed
-        .agent(&uid, "the agent is disconnected", TIMEOUT, |agent| {
+        .wait_for_agent(&uid, "the agent is disconnected", TIMEOUT, |agent| {
             agent["state"] == "disconnected"
         })
         .await;

@@ -21,7 +21,10 @@ const AGENTS: &str = "5";
 /// Creates objects of every kind, so that requests refer to existing objects.
 async fn create_fixtures(testbed: &Testbed) -> Process {
     for marker in ["first", "second"] {
-        testbed.rest().version("edge", &pipeline(marker)).await;
+        testbed
+            .rest()
+            .create_version("edge", &pipeline(marker))
+            .await;
     }
     testbed.rest().assign("edge").await;
     let url = format!("ws://{}/v1/opamp", testbed.server.opamp);
@@ -39,7 +42,11 @@ async fn create_fixtures(testbed: &Testbed) -> Process {
     })
     .await;
     let restart = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-    testbed.rest().post("/dispatches", &restart).await.ok(202);
+    testbed
+        .rest()
+        .post("/dispatches", &restart)
+        .await
+        .expect_status(202);
     agents
 }
 
@@ -52,7 +59,7 @@ async fn every_response_conforms_to_the_document() {
     let dir = testbed.client_dir("schemathesis");
     let run = Process::start("schemathesis", &program, &[&url, &token], &dir);
     let log = dir.join("schemathesis.log");
-    let ended = run.ended_within(RUN_TIMEOUT).await;
+    let ended = run.wait_for_exit_within(RUN_TIMEOUT).await;
     let printed = std::fs::read_to_string(log).unwrap();
     assert!(ended.success(), "{printed}");
     // all phases were run, and the token is still valid
@@ -62,5 +69,5 @@ async fn every_response_conforms_to_the_document() {
             "{phase}: {printed}"
         );
     }
-    testbed.rest().get("/cluster").await.ok(200);
+    testbed.rest().get("/cluster").await.expect_status(200);
 }

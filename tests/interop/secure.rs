@@ -1,5 +1,5 @@
-//! Official clients over TLS with a private certificate authority, by WebSocket and HTTP/2, while the certificate
-//! changes.
+//! Tests official clients over TLS with a private certificate authority, using WebSocket and HTTP/2, while the server's
+//! certificate is renewed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ use super::testbed::{Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// The TLS files of a listener, and the authority that signs them.
-struct Files {
+struct TlsFiles {
     dir: TempDir,
     authority: Issuer<'static, KeyPair>,
 }
 
-impl Files {
+impl TlsFiles {
     fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -74,12 +74,15 @@ impl Files {
 }
 
 async fn assign(testbed: &Testbed, marker: &str) {
-    testbed.rest().version("edge", &pipeline(marker)).await;
+    testbed
+        .rest()
+        .create_version("edge", &pipeline(marker))
+        .await;
     testbed.rest().assign("edge").await;
 }
 
-async fn supervisor_is_served(transport: Transport) {
-    let files = Files::new();
+async fn check_supervisor(transport: Transport) {
+    let files = TlsFiles::new();
     let testbed = files.testbed().await;
     let dir = testbed.client_dir("agent");
     let authority = files.path("ca.pem");
@@ -97,16 +100,16 @@ async fn supervisor_is_served(transport: Transport) {
 
 #[tokio::test]
 async fn a_supervisor_connects_by_wss_with_a_private_authority() {
-    supervisor_is_served(Transport::WebSocket).await;
+    check_supervisor(Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn a_supervisor_connects_by_https_with_a_private_authority() {
-    supervisor_is_served(Transport::Http).await;
+    check_supervisor(Transport::Http).await;
 }
 
-async fn go_is_served(transport: Transport) {
-    let files = Files::new();
+async fn check_go_agent(transport: Transport) {
+    let files = TlsFiles::new();
     let testbed = files.testbed().await;
     let dir = testbed.client_dir("agent");
     let mut agent = Agent::secure(
@@ -116,7 +119,7 @@ async fn go_is_served(transport: Transport) {
         Path::new(&files.path("ca.pem")),
     );
     let uid = agent.uid().await;
-    agent.wait_known(&testbed).await;
+    agent.wait_listed(&testbed).await;
     for marker in ["first", "second"] {
         assign(&testbed, marker).await;
         agent.wait_applied(&testbed, &uid, marker).await;
@@ -124,31 +127,31 @@ async fn go_is_served(transport: Transport) {
     }
     agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);
-    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
 }
 
 #[tokio::test]
 async fn a_go_agent_connects_by_wss() {
-    go_is_served(Transport::WebSocket).await;
+    check_go_agent(Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn a_go_agent_connects_by_https() {
-    go_is_served(Transport::Http).await;
+    check_go_agent(Transport::Http).await;
 }
 
 /// A supervisor whose TLS handshake fails retries forever. The log of the node must contain the reason once.
 #[tokio::test]
 async fn a_failed_tls_handshake_is_logged_with_the_reason() {
-    let (files, others) = (Files::new(), Files::new());
+    let (files, other_files) = (TlsFiles::new(), TlsFiles::new());
     let secure = files.testbed().await;
     let plain = Testbed::new(&[]).await;
-    let (transport, authority) = (Transport::WebSocket, others.path("ca.pem"));
+    let (transport, authority) = (Transport::WebSocket, other_files.path("ca.pem"));
     let opamp = &secure.server.opamp;
-    let _without = Supervisor::start(&secure.client_dir("without"), opamp, transport);
-    let _stranger =
+    let _without_tls = Supervisor::start(&secure.client_dir("without"), opamp, transport);
+    let _wrong_authority =
         Supervisor::secure(&secure.client_dir("stranger"), opamp, transport, &authority);
-    let _with = Supervisor::secure(
+    let _unexpected_tls = Supervisor::secure(
         &plain.client_dir("with"),
         &plain.server.opamp,
         transport,

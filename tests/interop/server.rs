@@ -31,7 +31,7 @@ impl Server {
     }
 
     /// Starts a stopped node again with the same data and the same address for agents.
-    pub(crate) async fn restart(stopped: Stopped) -> Self {
+    pub(crate) async fn restart(stopped: StoppedServer) -> Self {
         Self::serve(stopped.dir, stopped.settings, &stopped.opamp).await
     }
 
@@ -45,19 +45,20 @@ impl Server {
         let program = Path::new(env!("CARGO_BIN_EXE_ampora"));
         let process = Process::start("ampora", program, &arguments, &dir);
         let process = std::cell::RefCell::new(process);
-        let running = until("the server is ready", TIMEOUT, async || {
-            process.borrow_mut().check_alive();
+        let node_info = until("the server is ready", TIMEOUT, async || {
+            process.borrow_mut().assert_running();
             let text = fs::read_to_string(dir.join("data/node.json")).unwrap_or_default();
-            let running: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let node_info: Value =
+                serde_json::from_str(&text).map_err(|error| error.to_string())?;
             // a killed node leaves a file with another process ID
             let pid = process.borrow().id();
-            (running["pid"].as_u64() == Some(pid.into()))
-                .then_some(running)
+            (node_info["pid"].as_u64() == Some(pid.into()))
+                .then_some(node_info)
                 .ok_or(text)
         })
         .await;
         let token = fs::read_to_string(dir.join("data/admin.token")).unwrap();
-        let address = |key: &str| running[key].as_str().unwrap().to_owned();
+        let address = |key: &str| node_info[key].as_str().unwrap().to_owned();
         Self {
             process: process.into_inner(),
             settings,
@@ -82,11 +83,11 @@ impl Server {
     }
 
     /// Shuts the node down. It must end successfully.
-    pub(crate) async fn stop(self) -> Stopped {
+    pub(crate) async fn stop(self) -> StoppedServer {
         self.process.signal(Signal::SIGTERM);
-        let status = self.process.ended().await;
+        let status = self.process.wait_for_exit().await;
         assert!(status.success(), "the server ended with {status}");
-        Stopped {
+        StoppedServer {
             dir: self.dir,
             settings: self.settings,
             opamp: self.opamp,
@@ -94,10 +95,10 @@ impl Server {
     }
 
     /// Kills the node.
-    pub(crate) async fn kill(self) -> Stopped {
+    pub(crate) async fn kill(self) -> StoppedServer {
         self.process.signal(Signal::SIGKILL);
-        self.process.ended().await;
-        Stopped {
+        self.process.wait_for_exit().await;
+        StoppedServer {
             dir: self.dir,
             settings: self.settings,
             opamp: self.opamp,
@@ -107,13 +108,13 @@ impl Server {
 
 /// A stopped node.
 #[derive(Debug)]
-pub(crate) struct Stopped {
+pub(crate) struct StoppedServer {
     dir: PathBuf,
     settings: Vec<String>,
     opamp: String,
 }
 
-impl Stopped {
+impl StoppedServer {
     /// Changes the settings for the next start.
     pub(crate) fn with(mut self, settings: &[&str]) -> Self {
         self.settings = settings.iter().map(|&setting| setting.to_owned()).collect();

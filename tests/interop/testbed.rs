@@ -11,7 +11,7 @@ use super::rest::Rest;
 use super::server::Server;
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
-/// A server, and space for the data of clients.
+/// A running server, and a directory for the files of its clients.
 #[derive(Debug)]
 pub(crate) struct Testbed {
     pub(crate) server: Server,
@@ -35,7 +35,8 @@ impl Testbed {
     pub(crate) async fn new(settings: &[&str]) -> Self {
         let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
         let dir = TestDir(dir);
-        // A version that fails on the only agent of a group is rolled back after this time.
+        // A version that fails on the only agent of a group is rolled back after this time. The long timeout keeps such
+        // a rollback from interfering with the tests.
         let settings = [&["rollout.confirm_timeout_seconds=600"], settings].concat();
         let server = Server::start(dir.0.path(), &settings).await;
         Self { server, dir }
@@ -71,7 +72,7 @@ impl Testbed {
     }
 
     /// Waits until an agent has the expected state and returns it.
-    pub(crate) async fn agent(
+    pub(crate) async fn wait_for_agent(
         &self,
         uid: &str,
         what: &str,
@@ -89,10 +90,10 @@ impl Testbed {
         .await
     }
 
-    /// Waits until an agent has disconnected and no node owns its session, and returns it. The session is released in
-    /// the log a moment later.
+    /// Waits until an agent has disconnected and no node owns its session, and returns it. The session is released
+    /// through the Raft log shortly after the disconnect.
     pub(crate) async fn wait_released(&self, uid: &str) -> Value {
-        self.agent(uid, "the agent is gone", TIMEOUT, |agent| {
+        self.wait_for_agent(uid, "the agent is gone", TIMEOUT, |agent| {
             agent["state"] == "disconnected" && agent["owner_node"].is_null()
         })
         .await
@@ -101,7 +102,7 @@ impl Testbed {
     /// Waits until an agent runs the desired configuration and is healthy, and returns it.
     pub(crate) async fn wait_applied(&self, uid: &str, within: Duration) -> Value {
         let agent = self
-            .agent(uid, "the configuration is applied", within, |agent| {
+            .wait_for_agent(uid, "the configuration is applied", within, |agent| {
                 let config = &agent["config"];
                 config["status"] == "applied"
                     && config["desired_hash"].is_string()
@@ -120,11 +121,11 @@ impl Testbed {
     pub(crate) async fn wait_effective(&self, uid: &str, text: &str) -> String {
         let path = format!("/agents/{uid}/effective-config");
         let body = until(
-            "the effective configuration has it",
+            "the effective configuration contains the text",
             POLL_TIMEOUT,
             async || {
                 let response = self.rest().get(&path).await;
-                let response = response.try_ok(200)?;
+                let response = response.try_status(200)?;
                 assert_eq!(response["redacted"], true);
                 let files = response["files"].as_array().unwrap();
                 let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
@@ -142,12 +143,12 @@ fn join_attributes(text: &str) -> String {
     let mut joined = String::new();
     let mut name = None;
     for line in text.lines() {
-        let bare = line.trim_start();
-        match (name.take(), bare.strip_prefix("value: ")) {
+        let trimmed = line.trim_start();
+        match (name.take(), trimmed.strip_prefix("value: ")) {
             (Some(name), Some(value)) => joined.push_str(&format!("{name}: {value}\n")),
             (_, _) => joined.push_str(&format!("{line}\n")),
         }
-        name = bare.strip_prefix("- name: ");
+        name = trimmed.strip_prefix("- name: ");
     }
     joined
 }
@@ -167,11 +168,11 @@ service:
     )
 }
 
-/// The secret in [`pipeline`], which must not be shown.
+/// The secret in [`pipeline`], which the API must redact.
 pub(crate) const PIPELINE_SECRET: &str = "swordfish-0815";
 
 /// Valid YAML that the collector rejects, because it contains an unknown exporter.
-pub(crate) const REFUSED: &str = "receivers: {nop: }
+pub(crate) const REJECTED_CONFIG: &str = "receivers: {nop: }
 exporters: {nosuchexporter: }
 service: {pipelines: {traces: {receivers: [nop], exporters: [nosuchexporter]}}}
 ";

@@ -1,9 +1,9 @@
-//! Waits for conditions.
+//! Polls a condition until it holds or a time limit expires.
 
 use std::time::Duration;
 
 /// Interval between checks of a condition.
-const PAUSE: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time limit for conditions that do not depend on a timer. It is generous, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,9 +25,9 @@ pub(crate) async fn until<T>(
         loop {
             match check().await {
                 Ok(found) => return found,
-                Err(other) => last_error = other,
+                Err(error) => last_error = error,
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     match tokio::time::timeout(within, polling).await {

@@ -1,4 +1,5 @@
-//! Compares the YAML check with go-yaml as collectors use it, on random changes of collector configurations.
+//! Checks that Ampora accepts the same YAML as go-yaml, the parser that collectors use. The inputs are randomly mutated
+//! collector configurations.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -10,7 +11,7 @@ use rand::{Rng, SeedableRng};
 
 use super::clients::build;
 
-/// Number of files. `AMPORA_YAML_FILES` sets another one.
+/// Default number of mutated files. `AMPORA_YAML_FILES` overrides it.
 const FILES: u64 = 600;
 /// Number of differences that are printed.
 const PRINTED_MAX: usize = 10;
@@ -90,9 +91,11 @@ const FRAGMENTS: &[&str] = &[
 ];
 
 #[test]
-fn files_are_accepted_and_rejected_like_by_collectors() {
+fn the_yaml_check_agrees_with_the_parser_of_collectors() {
     let count = std::env::var("AMPORA_YAML_FILES");
-    let count = count.map_or(FILES, |count| count.parse().expect("a number of files"));
+    let count = count.map_or(FILES, |count| {
+        count.parse().expect("AMPORA_YAML_FILES should be a number")
+    });
     let mut files: Vec<Vec<u8>> = SEEDS.iter().map(|seed| seed.as_bytes().to_vec()).collect();
     files.extend((0..count).map(mutated_seed));
     let verdicts = collector_verdicts(&files);
@@ -100,9 +103,9 @@ fn files_are_accepted_and_rejected_like_by_collectors() {
     let mut differences = Vec::new();
     for (at, (file, verdict)) in files.iter().zip(&verdicts).enumerate() {
         let ours = yaml::read(file);
-        let word = verdict.split(' ').next().unwrap_or_default();
-        *verdict_counts.entry(word).or_insert(0) += 1;
-        if (word == "refused") != ours.is_err() && !is_tolerated(file, ours.as_ref().ok()) {
+        let outcome = verdict.split(' ').next().unwrap_or_default();
+        *verdict_counts.entry(outcome).or_insert(0) += 1;
+        if (outcome == "refused") != ours.is_err() && !is_tolerated(file, ours.as_ref().ok()) {
             differences.push(format!(
                 "{at}: a collector says {verdict}, the check {ours:?}"
             ));
@@ -126,19 +129,20 @@ fn files_are_accepted_and_rejected_like_by_collectors() {
     );
 }
 
-/// Returns whether a difference is accepted, because it needs something that does not occur in files for collectors.
+/// Returns whether the parsers may disagree on a file, because it uses YAML features that real collector configurations
+/// do not use.
 fn is_tolerated(file: &[u8], ours: Option<&YamlSummary>) -> bool {
     let text = String::from_utf8_lossy(file);
-    // explicit tags for types of YAML on values of another type: the parser checks fewer of them
+    // Our parser detects fewer mismatches between an explicit type tag and its value.
     let has_tags = text.contains("!!binary") || text.contains("!!null") || text.contains("!!map");
-    // go-yaml scans two tokens after the first document, the parser continues until the next one
-    let is_followed = ours.is_some_and(|ours| ours.has_more_documents);
+    // After the first document, go-yaml scans only two tokens, while our parser continues to the next document.
+    let has_more_documents = ours.is_some_and(|ours| ours.has_more_documents);
     let marker =
         |line: &str| line.starts_with("---") || line.starts_with("...") || line.starts_with('%');
     let has_marker = text.lines().skip(2).any(marker);
-    // the parser checks characters in advance, and go-yaml never reads those after the first document
+    // Our parser checks all characters in advance, while go-yaml never reads those after the first document.
     let has_control = text.contains(['\0', '\u{1}', '\u{7f}']);
-    has_tags || is_followed || has_marker || has_control
+    has_tags || has_more_documents || has_marker || has_control
 }
 
 /// Returns one of the seeds with one or two random changes.
@@ -166,9 +170,9 @@ fn mutated_seed(number: u64) -> Vec<u8> {
                 if lines.is_empty() {
                     continue;
                 }
-                let from = lines.remove(random.random_range(0..lines.len()));
+                let line = lines.remove(random.random_range(0..lines.len()));
                 if change == 5 {
-                    lines.insert(random.random_range(0..=lines.len()), from);
+                    lines.insert(random.random_range(0..=lines.len()), line);
                 }
                 text = lines.concat();
             }

@@ -30,20 +30,20 @@ impl Authority {
         Self { issuer, pem }
     }
 
-    /// Issues a certificate for this machine that expires on the first day of a year.
-    pub(crate) fn sign(&self, until: i32) -> CertifiedPem {
-        self.signed(&["localhost", "127.0.0.1"], until)
+    /// Issues a certificate for this machine that expires on 1 January of `expiry_year`.
+    pub(crate) fn sign(&self, expiry_year: i32) -> CertifiedPem {
+        self.issue(&["localhost", "127.0.0.1"], expiry_year)
     }
 
     /// Issues a certificate for other names.
     pub(crate) fn sign_for(&self, names: &[&str]) -> CertifiedPem {
-        self.signed(names, 2040)
+        self.issue(names, 2040)
     }
 
-    fn signed(&self, names: &[&str], until: i32) -> CertifiedPem {
+    fn issue(&self, names: &[&str], expiry_year: i32) -> CertifiedPem {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(names).unwrap();
-        params.not_after = date_time_ymd(until, 1, 1);
+        params.not_after = date_time_ymd(expiry_year, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         CertifiedPem {
@@ -60,7 +60,7 @@ pub(crate) struct Home {
 }
 
 /// Returns the TLS settings of a listener whose files are in the home directory.
-pub(crate) fn tls_of(listener: &str) -> [String; 4] {
+pub(crate) fn tls_args(listener: &str) -> [String; 4] {
     let set = |key| format!("{listener}.tls.{key}_file={key}.pem");
     [
         "--set".to_owned(),
@@ -94,21 +94,22 @@ impl Home {
         fs::write(self.path(name), content).unwrap();
     }
 
+    /// Writes the certificate and key to the files that the node reads.
     pub(crate) fn put(&self, pair: &CertifiedPem) {
         self.write("cert.pem", &pair.certificate);
         self.write("key.pem", &pair.key);
     }
 
-    /// Starts a node in this directory with additional arguments.
-    pub(crate) fn start(&self, listeners: &[&str], more: &[&str]) -> crate::support::Node {
+    /// Starts a node in this directory, with TLS enabled on the named `listeners`.
+    pub(crate) fn start(&self, listeners: &[&str], extra_args: &[&str]) -> crate::support::Node {
         let tls: Vec<String> = listeners
             .iter()
-            .flat_map(|listener| tls_of(listener))
+            .flat_map(|listener| tls_args(listener))
             .collect();
         let args: Vec<&str> = tls
             .iter()
             .map(String::as_str)
-            .chain(more.iter().copied())
+            .chain(extra_args.iter().copied())
             .collect();
         crate::support::start_in(self.dir(), &args)
     }

@@ -28,8 +28,8 @@ use tokio_tungstenite::{
 /// Time limit for all operations, generous enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the first message of an agent that reports its status.
-pub(crate) fn hello(number: u8) -> Vec<u8> {
+/// Returns the encoded first message of an agent whose instance UID consists of the byte `number`.
+pub(crate) fn first_message(number: u8) -> Vec<u8> {
     let message = wire::AgentToServer {
         instance_uid: vec![number; 16].into(),
         capabilities: 1,
@@ -40,10 +40,13 @@ pub(crate) fn hello(number: u8) -> Vec<u8> {
 }
 
 /// Returns an HTTP client that trusts one authority.
-pub(crate) fn http(authority: &str, set: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Client {
+pub(crate) fn http_client(
+    authority: &str,
+    customize: impl FnOnce(ClientBuilder) -> ClientBuilder,
+) -> Client {
     let authority = Certificate::from_pem(authority.as_bytes()).unwrap();
     let builder = Client::builder().no_proxy().tls_certs_only([authority]);
-    set(builder.timeout(TIMEOUT)).build().unwrap()
+    customize(builder.timeout(TIMEOUT)).build().unwrap()
 }
 
 /// Sends a poll with additional headers.
@@ -64,7 +67,7 @@ pub(crate) async fn poll(
 }
 
 /// Returns TLS settings that trust one authority.
-pub(crate) fn trusting(
+pub(crate) fn tls_config(
     authority: &str,
     versions: &[&'static SupportedProtocolVersion],
 ) -> ClientConfig {
@@ -80,15 +83,15 @@ pub(crate) fn trusting(
 }
 
 /// Opens a TLS connection. ALPN is only used if it is in the settings.
-pub(crate) async fn secure(
+pub(crate) async fn connect_tls(
     endpoint: SocketAddr,
     settings: ClientConfig,
 ) -> std::io::Result<TlsStream<TcpStream>> {
-    secure_from([127, 0, 0, 1].into(), endpoint, "localhost", settings).await
+    connect_tls_from([127, 0, 0, 1].into(), endpoint, "localhost", settings).await
 }
 
 /// Opens a TLS connection from another address of this machine, with a server name.
-async fn secure_from(
+async fn connect_tls_from(
     from: IpAddr,
     endpoint: SocketAddr,
     name: &str,
@@ -101,7 +104,7 @@ async fn secure_from(
     let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
     timeout(TIMEOUT, connecting)
         .await
-        .expect("the handshake ends in time")
+        .expect("the handshake should end in time")
 }
 
 /// Returns the certificate of a listener.
@@ -109,7 +112,7 @@ pub(crate) async fn presented_certificate(
     endpoint: SocketAddr,
     authority: &str,
 ) -> Option<Vec<u8>> {
-    let stream = secure(endpoint, trusting(authority, rustls::ALL_VERSIONS))
+    let stream = connect_tls(endpoint, tls_config(authority, rustls::ALL_VERSIONS))
         .await
         .ok()?;
     let (_, session) = stream.get_ref();
@@ -131,18 +134,20 @@ impl Socket {
         name: &str,
         settings: ClientConfig,
     ) -> Result<Self, Error> {
-        let stream = secure_from(from, endpoint, name, settings).await?;
+        let stream = connect_tls_from(from, endpoint, name, settings).await?;
         let (socket, _) = client_async(format!("ws://{name}/v1/opamp"), stream).await?;
         Ok(Self(socket))
     }
 
     /// Sends an agent's first message and returns the response.
     pub(crate) async fn request(&mut self, number: u8) -> wire::ServerToAgent {
-        let frame = [vec![0], hello(number)].concat();
+        let frame = [vec![0], first_message(number)].concat();
         self.0.send(Message::binary(frame)).await.unwrap();
         loop {
-            let message = timeout(TIMEOUT, self.0.next()).await.expect("an answer");
-            if let Message::Binary(bytes) = message.expect("an open socket").unwrap() {
+            let message = timeout(TIMEOUT, self.0.next())
+                .await
+                .expect("the server should respond");
+            if let Message::Binary(bytes) = message.expect("the socket should be open").unwrap() {
                 return wire::ServerToAgent::decode(&bytes[1..]).unwrap();
             }
         }
@@ -150,13 +155,13 @@ impl Socket {
 }
 
 /// Sends bytes and returns everything until the server closes the connection.
-pub(crate) async fn raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
+pub(crate) async fn send_raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     let mut tcp = TcpStream::connect(endpoint).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
     let mut response = Vec::new();
     // a connection reset counts as the end, too
     let end = timeout(TIMEOUT, tcp.read_to_end(&mut response)).await;
-    drop(end.expect("the server closes the connection"));
+    drop(end.expect("the server should close the connection"));
     String::from_utf8_lossy(&response).into_owned()
 }
 

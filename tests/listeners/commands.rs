@@ -1,4 +1,4 @@
-//! The command line with TLS on the admin listener.
+//! Tests the command line client against listeners that use TLS.
 
 use std::path::Path;
 
@@ -23,13 +23,13 @@ fn run(dir: &Path, args: &[&str]) -> Result<String, String> {
     }
 }
 
-fn remote_args<'a>(node: &'a Node, more: &[&'a str]) -> Vec<&'a str> {
-    let to = ["agents", "list", "--url", &node.admin_url];
-    [&to[..], &["--token", &node.token], more].concat()
+fn remote_args<'a>(node: &'a Node, extra_args: &[&'a str]) -> Vec<&'a str> {
+    let command = ["agents", "list", "--url", &node.admin_url];
+    [&command[..], &["--token", &node.token], extra_args].concat()
 }
 
 #[test]
-fn the_local_node_is_found_automatically_and_others_by_their_authority() {
+fn the_local_node_is_trusted_automatically_and_remote_nodes_need_a_ca_file() {
     let home = Home::new();
     let node = home.start(&["admin"], &[]);
     let local_args = ["agents", "list", "--data-dir", "data"];
@@ -74,7 +74,8 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
         "{printed}"
     );
 
-    // another process uses the port, or the file has changed since the certificate was loaded
+    // The node's certificate no longer matches the file. To the client, this looks the same as another process using
+    // the port.
     home.write("cert.pem", &Authority::new().sign(2040).certificate);
     let changed = run(home.dir(), &local_args).unwrap_err();
     assert!(
@@ -91,8 +92,12 @@ fn a_client_certificate_is_sent_if_the_server_requests_one() {
     assert!(run(home.dir(), &local_args).is_err());
     let pair = home.authority.sign(2040);
     home.write("me.pem", &format!("{}{}", pair.certificate, pair.key));
-    let with = [&local_args[..], &["--client-cert", "me.pem"]].concat();
-    assert!(run(home.dir(), &with).unwrap().starts_with("no agents\n"));
+    let args_with_cert = [&local_args[..], &["--client-cert", "me.pem"]].concat();
+    assert!(
+        run(home.dir(), &args_with_cert)
+            .unwrap()
+            .starts_with("no agents\n")
+    );
     drop(node);
 }
 

@@ -2,7 +2,7 @@
 
 use reqwest::{Client, Response};
 
-use super::clients::{TIMEOUT, hello, poll};
+use super::clients::{TIMEOUT, first_message, poll};
 use crate::support::{Node, eventually, start};
 
 /// Starts a node with a memory limit, and sends the first message of an agent to it.
@@ -10,7 +10,7 @@ async fn first_poll(limit_bytes: u64) -> (Node, Response) {
     let node = start(&["--set", &format!("node.memory_limit_bytes={limit_bytes}")]);
     let client = Client::builder().no_proxy().timeout(TIMEOUT);
     let url = format!("http://{}", node.opamp_addr);
-    let response = poll(&client.build().unwrap(), &url, hello(1), &[]).await;
+    let response = poll(&client.build().unwrap(), &url, first_message(1), &[]).await;
     (node, response.unwrap())
 }
 

@@ -1,4 +1,5 @@
-//! The client address of a request. Trusted proxies may set it, other clients may not.
+//! Tests how the client address of a request is determined. Trusted proxies may set it with `X-Forwarded-For` or the
+//! PROXY protocol; other clients may not.
 
 use std::net::SocketAddr;
 
@@ -6,7 +7,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::Home;
-use super::clients::{TIMEOUT, hello, http, poll, raw, secure, trusting};
+use super::clients::{
+    TIMEOUT, connect_tls, first_message, http_client, poll, send_raw, tls_config,
+};
 use crate::support::{Node, eventually, start};
 
 const TRUST_PROXIES: [&str; 8] = [
@@ -37,35 +40,37 @@ fn admin_addr(node: &Node) -> SocketAddr {
 }
 
 /// Returns a request that is rejected and that can be found in the log by its ID.
-fn request_with_id(id: &str, more: &str) -> Vec<u8> {
+fn request_with_id(id: &str, extra_headers: &str) -> Vec<u8> {
     format!(
-        "DELETE /api/v1/groups/none HTTP/1.1\r\nhost: x\r\nconnection: close\r\nx-request-id: {id}\r\n{more}\r\n"
+        "DELETE /api/v1/groups/none HTTP/1.1\r\nhost: x\r\nconnection: close\r\nx-request-id: {id}\r\n{extra_headers}\r\n"
     )
     .into_bytes()
 }
 
 /// Returns the client address of a request in the log.
-pub(crate) fn client_of(node: &Node, id: &str) -> String {
+pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
     let line = eventually("the request in the log", TIMEOUT, || {
         let log = node.log();
         let line = log.lines().find(|line| line.contains(id));
         line.map(str::to_owned)
     });
-    let line: serde_json::Value = serde_json::from_str(&line).expect("a line of JSON");
-    let named = line.get("client.address");
-    named
+    let line: serde_json::Value = serde_json::from_str(&line).expect("the log line should be JSON");
+    let address_field = line.get("client.address");
+    address_field
         .and_then(|name| name.as_str())
         .unwrap_or_default()
         .to_owned()
 }
 
 /// Waits until the log contains a message about this client of the agent listener.
-pub(crate) fn until_client_logged(node: &Node, client: &str, words: &str) {
+pub(crate) fn wait_for_client_log(node: &Node, client: &str, expected_text: &str) {
     eventually(client, TIMEOUT, || {
         let log = node.log();
-        let mut lines = log.lines().filter(|line| line.contains(words));
-        let named = format!("\"client.address\":\"{client}\"");
-        lines.any(|line| line.contains(&named)).then_some(())
+        let mut lines = log.lines().filter(|line| line.contains(expected_text));
+        let address_field = format!("\"client.address\":\"{client}\"");
+        lines
+            .any(|line| line.contains(&address_field))
+            .then_some(())
     });
 }
 
@@ -74,7 +79,7 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
     let node = start(&TRUST_PROXIES);
     let endpoint = admin_addr(&node);
     let forwarded = "x-forwarded-for: 203.0.113.1, 192.0.2.8\r\n";
-    for (id, before, more, client) in [
+    for (id, proxy_header, extra_headers, client) in [
         ("id-direct", Vec::new(), "", "127.0.0.1"),
         ("id-header", Vec::new(), forwarded, "192.0.2.8"),
         ("id-one", PROXY_V1.to_vec(), "", "192.0.2.7"),
@@ -82,9 +87,13 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
         // the client of the trusted proxy is not trusted itself
         ("id-both", PROXY_V1.to_vec(), forwarded, "192.0.2.7"),
     ] {
-        let response = raw(endpoint, &[before, request_with_id(id, more)].concat()).await;
+        let response = send_raw(
+            endpoint,
+            &[proxy_header, request_with_id(id, extra_headers)].concat(),
+        )
+        .await;
         assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
-        assert_eq!(client_of(&node, id), client, "{id}");
+        assert_eq!(logged_client_address(&node, id), client, "{id}");
     }
 }
 
@@ -92,16 +101,17 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
 async fn an_untrusted_client_cannot_set_another_address() {
     let node = start(&["--set", "admin.hosts=x"]);
     let endpoint = admin_addr(&node);
-    let response = raw(
+    let response = send_raw(
         endpoint,
         &request_with_id("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
     )
     .await;
     assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
-    assert_eq!(client_of(&node, "id-header"), "127.0.0.1");
+    assert_eq!(logged_client_address(&node, "id-header"), "127.0.0.1");
     for endpoint in [endpoint, node.opamp_addr] {
         for header in [PROXY_V1.to_vec(), proxy_v2()] {
-            let response = raw(endpoint, &[header, request_with_id("id-none", "")].concat()).await;
+            let response =
+                send_raw(endpoint, &[header, request_with_id("id-none", "")].concat()).await;
             assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
         }
     }
@@ -119,7 +129,7 @@ async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
               hundred and seven bytes",
             b"\r\n\r\n\0\r\nQUIT\n\x31\x11\0\x0c\0\0\0\0\0\0\0\0\0\0\0\0",
         ] {
-            let response = raw(endpoint, header).await;
+            let response = send_raw(endpoint, header).await;
             assert!(
                 response.starts_with("HTTP/1.1 400 ") && response.contains("PROXY header"),
                 "{response}"
@@ -133,20 +143,23 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let home = Home::new();
     let debug = ["--set", "log.level=ampora::opamp=debug"];
     let node = home.start(&["opamp"], &[&TRUST_PROXIES[..], &debug].concat());
-    let client = http(&home.authority.pem, |client| client);
+    let client = http_client(&home.authority.pem, |client| client);
     let url = format!("https://{}", node.opamp_addr);
     let malformed = vec![0xff; 3];
     let forwarded = [("x-forwarded-for", "192.0.2.9, 198.51.100.4")];
     let response = poll(&client, &url, malformed.clone(), &forwarded).await;
     assert_eq!(response.unwrap().status(), 200);
-    until_client_logged(&node, "192.0.2.9", "a poll is malformed");
+    wait_for_client_log(&node, "192.0.2.9", "a poll is malformed");
     assert_eq!(
-        poll(&client, &url, hello(1), &[]).await.unwrap().status(),
+        poll(&client, &url, first_message(1), &[])
+            .await
+            .unwrap()
+            .status(),
         200
     );
 
     // the PROXY header precedes the TLS handshake
-    let settings = || trusting(&home.authority.pem, rustls::ALL_VERSIONS);
+    let settings = || tls_config(&home.authority.pem, rustls::ALL_VERSIONS);
     let mut tcp = TcpStream::connect(node.opamp_addr).await.unwrap();
     tcp.write_all(&proxy_v2()).await.unwrap();
     let name = rustls::pki_types::ServerName::try_from("localhost").unwrap();
@@ -158,9 +171,9 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let mut response = [0; 12];
     tls.read_exact(&mut response).await.unwrap();
     assert_eq!(&response, b"HTTP/1.1 101");
-    until_client_logged(&node, "2001:db8::7", "a socket opened");
+    wait_for_client_log(&node, "2001:db8::7", "a socket opened");
     assert!(
-        secure(node.opamp_addr, settings()).await.is_ok(),
+        connect_tls(node.opamp_addr, settings()).await.is_ok(),
         "the header is optional"
     );
 }

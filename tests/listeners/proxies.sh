@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the proxies that the tests of the listeners need: nginx and HAProxy of the distribution.
+# Installs the proxies that the listener tests need: nginx and HAProxy, from the distribution's packages.
 set -euo pipefail
 export PATH="$PATH:/usr/sbin:/sbin"
 

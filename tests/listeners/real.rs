@@ -1,4 +1,4 @@
-//! Common proxies with their shipped configuration in front of the real program.
+//! Runs nginx and `HAProxy` in front of a node, with the configurations from `deploy/proxy`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,13 +6,13 @@ use reqwest::{Client, Version};
 use rustls::version::TLS13;
 
 use super::certificates::Home;
-use super::clients::{Socket, hello, http, poll, trusting};
-use super::proxies::{client_of, until_client_logged};
+use super::clients::{Socket, first_message, http_client, poll, tls_config};
+use super::proxies::{logged_client_address, wait_for_client_log};
 use crate::support::Node;
 use crate::support::free_port;
 use crate::support::proxy::{self, Proxy, install};
 
-/// The address of clients. It differs from that of the proxy, which is the only trusted address.
+/// The source address of test clients. It differs from the proxy's address, which is the only one that the node trusts.
 const CLIENT: [u8; 4] = [127, 0, 0, 9];
 
 const ARGS: [&str; 10] = [
@@ -36,13 +36,13 @@ fn run(home: &Home, program: &str, args: &[&str], ports: &[u16]) -> Proxy {
     proxy::run(home.dir(), program, args, ports)
 }
 
-fn admin_of(node: &Node) -> String {
+fn admin_address(node: &Node) -> String {
     node.admin_url.trim_start_matches("http://").to_owned()
 }
 
-fn from_client(home: &Home, name: &str, port: u16) -> Client {
+fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
     let proxy_address = SocketAddr::from(([127, 0, 0, 1], port));
-    http(&home.authority.pem, |client| {
+    http_client(&home.authority.pem, |client| {
         client
             .local_address(IpAddr::from(CLIENT))
             .resolve(name, proxy_address)
@@ -52,34 +52,36 @@ fn from_client(home: &Home, name: &str, port: u16) -> Client {
 /// Checks a WebSocket connection and polls of a client that pretends to have another address.
 async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
-    let settings = trusting(&home.authority.pem, &[&TLS13]);
+    let settings = tls_config(&home.authority.pem, &[&TLS13]);
     let mut socket = Socket::open_from(CLIENT.into(), endpoint, name, settings)
         .await
         .unwrap();
     assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
-    until_client_logged(node, "127.0.0.9", "a socket opened");
+    wait_for_client_log(node, "127.0.0.9", "a socket opened");
 
-    let client = from_client(home, name, port);
+    let client = proxied_client(home, name, port);
     let url = format!("https://{name}:{port}");
     for number in 2..6 {
-        let response = poll(&client, &url, hello(number), &[]).await.unwrap();
+        let response = poll(&client, &url, first_message(number), &[])
+            .await
+            .unwrap();
         assert_eq!(
             (response.status().as_u16(), response.version()),
             (200, Version::HTTP_2)
         );
     }
-    let large = vec![0; 10_485_761];
-    let refused = poll(&client, &url, large, &[]).await.unwrap();
+    let oversized = vec![0; 10_485_761];
+    let refused = poll(&client, &url, oversized, &[]).await.unwrap();
     assert_eq!(refused.status(), 413, "the response comes from the node");
     let response = poll(&client, &url, vec![0xff; 3], &[]).await.unwrap();
     assert_eq!(response.status(), 200);
-    until_client_logged(node, "127.0.0.9", "a poll is malformed");
+    wait_for_client_log(node, "127.0.0.9", "a poll is malformed");
     socket.request(1).await;
 }
 
 /// Checks a request of a client that pretends to have another address.
 async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16) {
-    let client = from_client(home, name, port);
+    let client = proxied_client(home, name, port);
     let url = format!("https://{name}:{port}/api/v1/groups/none");
     let call = client
         .delete(url)
@@ -91,7 +93,7 @@ async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16
         (response.status().as_u16(), response.version()),
         (404, Version::HTTP_2)
     );
-    assert_eq!(client_of(node, "id-through"), "127.0.0.9");
+    assert_eq!(logged_client_address(node, "id-through"), "127.0.0.9");
     let metrics = client.get(format!("https://{name}:{port}/metrics"));
     assert_eq!(
         metrics.send().await.unwrap().status(),
@@ -102,7 +104,7 @@ async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16
 
 /// Checks that the proxy passes on a single event without waiting for more.
 async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
-    let client = from_client(home, name, port);
+    let client = proxied_client(home, name, port);
     let api = format!("https://{name}:{port}/api/v1");
     let events = client
         .get(format!("{api}/events?kinds=group.*"))
@@ -123,7 +125,7 @@ async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
             .chunk()
             .await
             .unwrap()
-            .expect("the stream stays open");
+            .expect("the stream should stay open");
         text.push_str(&String::from_utf8_lossy(&chunk));
     }
 }
@@ -153,7 +155,7 @@ async fn nginx_forwards_agents_and_operators() {
             ("worker_rlimit_nofile 65536", "worker_rlimit_nofile 1024"),
             ("worker_connections 32768", "worker_connections 256"),
             ("127.0.0.1:4320", &node.opamp_addr.to_string()),
-            ("127.0.0.1:4321", &admin_of(&node)),
+            ("127.0.0.1:4321", &admin_address(&node)),
         ],
     );
     let args = ["-p", ".", "-c", &path("nginx.conf"), "-g", "daemon off;"];
@@ -164,11 +166,11 @@ async fn nginx_forwards_agents_and_operators() {
 
     // an agent whose message did not reach a node must send it again
     drop(node);
-    let client = from_client(&home, "agents.example.com", port);
+    let client = proxied_client(&home, "agents.example.com", port);
     let url = format!("https://agents.example.com:{port}");
-    let away = poll(&client, &url, hello(7), &[]).await.unwrap();
-    assert_eq!(away.status(), 503);
-    let wait = away.headers()["retry-after"].to_str().unwrap();
+    let unavailable = poll(&client, &url, first_message(7), &[]).await.unwrap();
+    assert_eq!(unavailable.status(), 503);
+    let wait = unavailable.headers()["retry-after"].to_str().unwrap();
     assert!(["5", "10", "15", "20"].contains(&wait), "{wait}");
 }
 
@@ -194,10 +196,10 @@ async fn haproxy_forwards_agents_and_operators() {
             ("/etc/ampora/proxy/both.pem", &path("both.pem")),
             (
                 "port 4321",
-                &format!("port {}", admin_of(&node).rsplit(':').next().unwrap()),
+                &format!("port {}", admin_address(&node).rsplit(':').next().unwrap()),
             ),
             ("127.0.0.1:4320", &node.opamp_addr.to_string()),
-            ("127.0.0.1:4321", &admin_of(&node)),
+            ("127.0.0.1:4321", &admin_address(&node)),
         ],
     );
     let args = ["-db", "-f", &path("haproxy.cfg")];

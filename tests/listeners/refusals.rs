@@ -1,16 +1,16 @@
-//! Errors of a node that does not start because of its certificates.
+//! Tests the errors that a node prints when invalid certificate files prevent it from starting.
 
-use super::certificates::{Authority, Home, tls_of};
+use super::certificates::{Authority, Home, tls_args};
 use crate::support::ampora;
 
 fn startup_error(home: &Home, more: &[&str]) -> String {
     let mut command = ampora(home.dir());
     command.args(["serve", "--data-dir", "data"]);
-    command.args(tls_of("opamp")).args(more);
+    command.args(tls_args("opamp")).args(more);
     let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let data = home.path("data").try_exists().unwrap();
-    assert!(!data, "no data directory was created");
+    let has_data_dir = home.path("data").try_exists().unwrap();
+    assert!(!has_data_dir, "the data directory should not be created");
     String::from_utf8(output.stderr).unwrap()
 }
 
@@ -19,7 +19,7 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
     let home = Home::new();
     let good = home.authority.sign(2040);
     let other = Authority::new().sign(2040);
-    for (name, content, words) in [
+    for (name, content, expected_text) in [
         (
             "key.pem",
             other.key.as_str(),
@@ -45,7 +45,7 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
         home.write(name, content);
         let printed = startup_error(&home, &[]);
         assert!(printed.contains("cannot serve TLS: "), "{printed}");
-        assert!(printed.contains(words), "{printed}");
+        assert!(printed.contains(expected_text), "{printed}");
         assert!(!printed.contains("panicked"), "{printed}");
     }
     home.put(&good);

@@ -1,4 +1,4 @@
-//! Reloading certificates while the node is running.
+//! Tests reloading certificates while the node is running.
 //!
 //! New connections get the new certificate, existing ones continue, and an invalid certificate is rejected.
 
@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::certificates::{CertifiedPem, Home};
-use super::clients::{Socket, TIMEOUT, http, metric, presented_certificate, trusting};
+use super::clients::{Socket, TIMEOUT, http_client, metric, presented_certificate, tls_config};
 use crate::support::{Node, eventually};
 
 fn der(pair: &CertifiedPem) -> Vec<u8> {
@@ -14,7 +14,7 @@ fn der(pair: &CertifiedPem) -> Vec<u8> {
     der.unwrap().to_vec()
 }
 
-async fn until_presented(home: &Home, node: &Node, pair: &CertifiedPem) {
+async fn wait_for_certificate(home: &Home, node: &Node, pair: &CertifiedPem) {
     let wanted = der(pair);
     let polling = async {
         while presented_certificate(node.opamp_addr, &home.authority.pem)
@@ -25,32 +25,34 @@ async fn until_presented(home: &Home, node: &Node, pair: &CertifiedPem) {
             tokio::task::yield_now().await;
         }
     };
-    let within = tokio::time::timeout(TIMEOUT, polling).await;
-    within.expect("the new certificate is used");
+    let result = tokio::time::timeout(TIMEOUT, polling).await;
+    result.expect("the node should use the new certificate");
 }
 
-fn until_logged(node: &Node, words: &str) {
-    eventually(words, TIMEOUT, || node.log().contains(words).then_some(()));
+fn wait_for_log(node: &Node, expected_text: &str) {
+    eventually(expected_text, TIMEOUT, || {
+        node.log().contains(expected_text).then_some(())
+    });
 }
 
 #[tokio::test]
 async fn a_changed_certificate_is_loaded_without_closing_connections() {
     let home = Home::new();
     let node = home.start(&["opamp"], &[]);
-    let settings = trusting(&home.authority.pem, rustls::ALL_VERSIONS);
+    let settings = tls_config(&home.authority.pem, rustls::ALL_VERSIONS);
     let mut socket = Socket::open(node.opamp_addr, settings).await.unwrap();
     socket.request(1).await;
 
     let second = home.authority.sign(2041);
     home.put(&second);
     node.signal(Signal::SIGHUP);
-    until_presented(&home, &node, &second).await;
+    wait_for_certificate(&home, &node, &second).await;
     let third = home.authority.sign(2042);
     home.put(&third);
-    until_presented(&home, &node, &third).await;
+    wait_for_certificate(&home, &node, &third).await;
 
     socket.request(1).await;
-    let client = http(&home.authority.pem, |client| client);
+    let client = http_client(&home.authority.pem, |client| client);
     let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
     let reloaded = "ampora_tls_reloads_total{listener=\"opamp\",result=\"reloaded\"}";
     // the metrics change as soon as the certificate is in use; it expires on the first day of 2042
@@ -71,11 +73,11 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     let old = home.authority.sign(2040);
     home.put(&old);
     let node = home.start(&["opamp"], &[]);
-    let client = http(&home.authority.pem, |client| client);
+    let client = http_client(&home.authority.pem, |client| client);
     let refused = "ampora_tls_reloads_total{listener=\"opamp\",result=\"refused\"}";
     let other = home.authority.sign(2041);
     let mut count = 0.0;
-    for (name, content, words) in [
+    for (name, content, expected_text) in [
         (
             "key.pem",
             other.key.as_str(),
@@ -87,21 +89,21 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
         home.put(&old);
         home.write(name, content);
         node.signal(Signal::SIGHUP);
-        until_logged(&node, words);
+        wait_for_log(&node, expected_text);
         assert!(node.log().contains("the old ones stay in use"));
-        let der_of_old = Some(der(&old));
+        let old_der = Some(der(&old));
         assert_eq!(
             presented_certificate(node.opamp_addr, &home.authority.pem).await,
-            der_of_old
+            old_der
         );
-        let now = metric(&client, &node.admin_url, refused).await.unwrap();
-        assert!(now > count, "{now} {count}");
-        count = now;
+        let new_count = metric(&client, &node.admin_url, refused).await.unwrap();
+        assert!(new_count > count, "{new_count} {count}");
+        count = new_count;
     }
     std::fs::remove_file(home.path("cert.pem")).unwrap();
-    until_logged(&node, "cannot be read: No such file");
+    wait_for_log(&node, "cannot be read: No such file");
     home.put(&other);
-    until_presented(&home, &node, &other).await;
+    wait_for_certificate(&home, &node, &other).await;
 }
 
 #[tokio::test]
@@ -110,8 +112,8 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     home.put(&home.authority.sign(2001));
     let node = home.start(&["opamp"], &[]);
     let problem = "the certificate in opamp.tls.cert_file has expired";
-    until_logged(&node, problem);
-    let client = http(&home.authority.pem, |client| client);
+    wait_for_log(&node, problem);
+    let client = http_client(&home.authority.pem, |client| client);
     let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
     assert!(refused.send().await.is_err());
     let ready = async || {
@@ -126,6 +128,6 @@ async fn an_expired_certificate_is_served_with_a_warning() {
         "{health}"
     );
     home.put(&home.authority.sign(2100));
-    until_logged(&node, "new certificates are in use");
+    wait_for_log(&node, "new certificates are in use");
     assert!(!ready().await.contains(problem));
 }

@@ -1,4 +1,5 @@
-//! TLS on both listeners: all transports, both HTTP versions, client certificates, and limits on connections.
+//! Tests TLS on the agent and admin listeners: all transports, both HTTP versions, client certificates, and limits on
+//! connections.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,9 @@ use rustls::version::{TLS12, TLS13};
 use tokio_tungstenite::tungstenite::Error;
 
 use super::certificates::{Authority, Home};
-use super::clients::{Socket, TIMEOUT, hello, http, metric, poll, raw, secure, trusting};
+use super::clients::{
+    Socket, TIMEOUT, connect_tls, first_message, http_client, metric, poll, send_raw, tls_config,
+};
 
 #[tokio::test]
 async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
@@ -15,27 +18,27 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
     let node = home.start(&["opamp"], &[]);
     let authority = &home.authority.pem;
     for version in [&TLS12, &TLS13] {
-        let mut socket = Socket::open(node.opamp_addr, trusting(authority, &[version]))
+        let mut socket = Socket::open(node.opamp_addr, tls_config(authority, &[version]))
             .await
-            .expect("a client without ALPN opens a socket");
+            .expect("a client without ALPN should be able to connect");
         assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     }
     let url = format!("https://{}", node.opamp_addr);
-    let http2 = http(authority, |client| client);
-    let response = poll(&http2, &url, hello(2), &[]).await.unwrap();
+    let http2 = http_client(authority, |client| client);
+    let response = poll(&http2, &url, first_message(2), &[]).await.unwrap();
     assert_eq!(
         (response.status().as_u16(), response.version()),
         (200, Version::HTTP_2)
     );
-    let http1 = http(authority, reqwest::ClientBuilder::http1_only);
-    let response = poll(&http1, &url, hello(3), &[]).await.unwrap();
+    let http1 = http_client(authority, reqwest::ClientBuilder::http1_only);
+    let response = poll(&http1, &url, first_message(3), &[]).await.unwrap();
     assert_eq!(
         (response.status().as_u16(), response.version()),
         (200, Version::HTTP_11)
     );
-    let mut other = trusting(authority, &[&TLS13]);
+    let mut other = tls_config(authority, &[&TLS13]);
     other.alpn_protocols = vec![b"spdy/1".to_vec()];
-    let refused = secure(node.opamp_addr, other).await;
+    let refused = connect_tls(node.opamp_addr, other).await;
     assert!(refused.is_err(), "the protocol is not supported");
     assert!(node.stop().success());
 }
@@ -46,9 +49,9 @@ async fn operators_can_use_both_http_versions() {
     let node = home.start(&["admin"], &[]);
     let authority = &home.authority.pem;
     for (client, version) in [
-        (http(authority, |client| client), Version::HTTP_2),
+        (http_client(authority, |client| client), Version::HTTP_2),
         (
-            http(authority, reqwest::ClientBuilder::http1_only),
+            http_client(authority, reqwest::ClientBuilder::http1_only),
             Version::HTTP_11,
         ),
     ] {
@@ -75,7 +78,7 @@ async fn a_client_without_tls_receives_an_error() {
         b"PROXY TCP4 192.0.2.7 10.0.0.1 1 2\r\n",
         b"\r\n\r\n\0\r\nQUIT\n",
     ] {
-        let response = raw(node.opamp_addr, bytes).await;
+        let response = send_raw(node.opamp_addr, bytes).await;
         assert!(
             response.starts_with("HTTP/1.1 400 ") && response.contains("speaks TLS"),
             "{response}"
@@ -92,20 +95,20 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let client_with = |pair: super::certificates::CertifiedPem| {
         let pem = format!("{}{}", pair.key, pair.certificate);
         let identity = Identity::from_pem(pem.as_bytes()).unwrap();
-        http(authority, |client| client.identity(identity))
+        http_client(authority, |client| client.identity(identity))
     };
     let trusted = client_with(home.authority.sign(2040));
-    let response = poll(&trusted, &url, hello(1), &[]).await.unwrap();
+    let response = poll(&trusted, &url, first_message(1), &[]).await.unwrap();
     assert_eq!(response.status(), 200);
     let expired = client_with(home.authority.sign(2001));
     let stranger = client_with(Authority::new().sign(2040));
-    for (client, who) in [
-        (http(authority, |client| client), "nobody"),
+    for (client, case) in [
+        (http_client(authority, |client| client), "no certificate"),
         (expired, "an expired certificate"),
-        (stranger, "a stranger"),
+        (stranger, "an unknown authority"),
     ] {
-        let refused = poll(&client, &url, hello(2), &[]).await;
-        assert!(refused.is_err(), "{who}: {refused:?}");
+        let refused = poll(&client, &url, first_message(2), &[]).await;
+        assert!(refused.is_err(), "{case}: {refused:?}");
     }
     let failures = "ampora_tls_handshake_failures_total{listener=\"opamp\"}";
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";
@@ -122,7 +125,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
 }
 
 #[tokio::test]
-async fn a_missing_handshake_has_a_time_limit() {
+async fn an_incomplete_handshake_times_out() {
     let home = Home::new();
     let node = home.start(&["opamp", "admin"], &[]);
     let admin = node
@@ -130,25 +133,28 @@ async fn a_missing_handshake_has_a_time_limit() {
         .trim_start_matches("https://")
         .parse()
         .unwrap();
-    let some_time = Duration::from_secs(5);
+    let min_wait = Duration::from_secs(5);
     #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
     let timed = async |bytes| {
         let began = Instant::now();
-        (raw(node.opamp_addr, bytes).await, began.elapsed())
+        (send_raw(node.opamp_addr, bytes).await, began.elapsed())
     };
-    // the second client has started a record of 512 bytes
+    // The first client sends nothing. The second sends only the start of a 512-byte TLS record.
     for bytes in [&b""[..], &[0x16, 3, 1, 2, 0, 1]] {
-        let ((agents, took), operators) = tokio::join!(timed(bytes), raw(admin, bytes));
-        assert!(took > some_time, "the client has some time: {took:?}");
+        let ((agents, took), operators) = tokio::join!(timed(bytes), send_raw(admin, bytes));
+        assert!(
+            took > min_wait,
+            "the connection was closed too early: {took:?}"
+        );
         assert_eq!((agents.as_str(), operators.as_str()), ("", ""));
     }
 }
 
 #[tokio::test]
-async fn a_full_listener_responds_within_tls() {
+async fn a_full_listener_completes_the_handshake_and_returns_503() {
     let home = Home::new();
     let node = home.start(&["opamp"], &["--set", "opamp.max_connections=1"]);
-    let settings = || trusting(&home.authority.pem, &[&TLS13]);
+    let settings = || tls_config(&home.authority.pem, &[&TLS13]);
     let mut first = Socket::open(node.opamp_addr, settings()).await.unwrap();
     first.request(1).await;
     match Socket::open(node.opamp_addr, settings()).await {
@@ -161,13 +167,13 @@ async fn a_full_listener_responds_within_tls() {
         Ok(_) => panic!("the limit is one connection"),
     }
     drop(first);
-    let coming_back = async {
+    let reconnect = async {
         while Socket::open(node.opamp_addr, settings()).await.is_err() {
             tokio::task::yield_now().await;
         }
     };
-    let free = tokio::time::timeout(TIMEOUT, coming_back).await;
-    free.expect("a free connection slot");
+    let free = tokio::time::timeout(TIMEOUT, reconnect).await;
+    free.expect("the connection slot should become free");
 }
 
 /// A token is sent inside TLS, so the server learns only after the handshake whether a client has one.
@@ -182,7 +188,7 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     ];
     let node = home.start(&["opamp"], &more);
     let authority = &home.authority.pem;
-    let client = http(authority, |client| client);
+    let client = http_client(authority, |client| client);
     let path = format!("{}/api/v1/enrollment-tokens", node.admin_url);
     let created = client.post(path).bearer_auth(&node.token);
     let created = created
@@ -193,7 +199,7 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     let token = format!("Bearer {}", created["token"].as_str().unwrap());
     let (mut rejected, mut closed) = (0, 0);
     for _ in 0..20 {
-        let settings = trusting(authority, &[&TLS13]);
+        let settings = tls_config(authority, &[&TLS13]);
         let from = [127, 0, 0, 2].into();
         match Socket::open_from(from, node.opamp_addr, "localhost", settings).await {
             Err(Error::Http(response)) => {
@@ -207,7 +213,13 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     }
     assert!(rejected >= 10 && closed > 0, "{rejected} {closed}");
     let url = format!("https://{}", node.opamp_addr);
-    let response = poll(&client, &url, hello(1), &[("authorization", &token)]).await;
+    let response = poll(
+        &client,
+        &url,
+        first_message(1),
+        &[("authorization", &token)],
+    )
+    .await;
     assert_eq!(response.unwrap().status(), 200);
 }
 
@@ -218,7 +230,7 @@ async fn a_connection_storm_is_rejected_before_the_handshakes() {
     let authority = &home.authority.pem;
     let (mut open, mut rejected, mut closed) = (Vec::new(), 0, 0);
     for number in 0..20 {
-        match Socket::open(node.opamp_addr, trusting(authority, &[&TLS13])).await {
+        match Socket::open(node.opamp_addr, tls_config(authority, &[&TLS13])).await {
             Ok(socket) => open.push(socket),
             Err(Error::Http(response)) => {
                 assert_eq!(response.status(), 503, "{number}");

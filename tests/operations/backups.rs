@@ -1,4 +1,4 @@
-//! Scheduled backups in a directory. `s3.sh` tests a bucket.
+//! Tests scheduled backups to a directory. Backups to an S3 bucket are tested by `s3.sh`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,20 +23,20 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
         "backup.interval_seconds=1",
         "backup.keep=2",
     ]);
-    let (home, mut page) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
+    let (home, mut runbook) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
     cluster.put_group(1, "saved");
     wait_for(&cluster, 1, "/summary", |summary| {
         summary["attention"][0]["code"] == "backup_overdue"
     });
     assert!(cluster.metric(1, "ampora_backup_age_seconds") >= 2.0);
-    eventually("a failure", TIMEOUT, || {
+    eventually("the failure is logged", TIMEOUT, || {
         cluster.node(1).log().find("cannot write to")
     });
-    page.run(
+    runbook.run(
         &home,
         &["the scheduled backup is overdue", "backup_age (backup."],
     );
-    page.run(&home, &["by-hand.backup"]);
+    runbook.run(&home, &["by-hand.backup"]);
 
     let mount = home.join("mount");
     let foreign = format!("ampora-{:032}-000000000001_20200101T000000.000Z.backup", 0);
@@ -44,18 +44,24 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     fs::write(mount.join(&foreign), "of another cluster").unwrap();
     let mut seen = BTreeSet::new();
     eventually("an old backup is deleted", TIMEOUT, || {
-        let now = backups(&mount);
-        seen.extend(now.clone());
-        (seen.len() > 3 && now.len() == 3).then_some(())
+        let current = backups(&mount);
+        seen.extend(current.clone());
+        (seen.len() > 3 && current.len() == 3).then_some(())
     });
-    page.run(&home, &["backup.save"]);
+    runbook.run(&home, &["backup.save"]);
     cluster.kill(1);
-    let kept = backups(&mount);
-    assert!(kept.contains(&foreign) && kept.len() >= 3, "{kept:?}");
-    assert!(!kept.contains(seen.iter().nth(1).unwrap()), "{kept:?}");
+    let remaining = backups(&mount);
+    assert!(
+        remaining.contains(&foreign) && remaining.len() >= 3,
+        "{remaining:?}"
+    );
+    assert!(
+        !remaining.contains(seen.iter().nth(1).unwrap()),
+        "{remaining:?}"
+    );
     let (code, printed) = run_local(
         &cluster.home_of(2),
-        &format!("backup restore ../1/mount/{}", kept.last().unwrap()),
+        &format!("backup restore ../1/mount/{}", remaining.last().unwrap()),
     );
     assert!(code == Some(0) && printed.contains("1 groups"), "{printed}");
     for slot in [1, 2] {
@@ -93,7 +99,7 @@ mod nightly {
             "{earlier:?} {later:?}"
         );
         wait_for(&cluster, 3, "/capacity", |body| {
-            crate::operations::capacity::item(body, "backup_age")["used"]
+            crate::operations::capacity::capacity_item(body, "backup_age")["used"]
                 .as_u64()
                 .unwrap()
                 < 10

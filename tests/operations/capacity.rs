@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use super::{TIMEOUT, agents, run_local, wait_for};
+use super::{TIMEOUT, run_local, simulate_agents, wait_for};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
-pub(super) fn item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
+pub(super) fn capacity_item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
     let mut items = capacity["items"].as_array().unwrap().iter();
     items.find(|item| item["name"] == name).unwrap()
 }
@@ -18,7 +18,7 @@ fn assert_reaches<T>(
     share: f64,
     cause: impl FnOnce(&mut Cluster) -> T,
 ) -> T {
-    let share_of = |body: &Value, name| item(body, name)["share"].as_f64();
+    let share_of = |body: &Value, name| capacity_item(body, name)["share"].as_f64();
     wait_for(cluster, 1, "/capacity", |body| {
         names
             .iter()
@@ -29,7 +29,7 @@ fn assert_reaches<T>(
         names.iter().all(|name| share_of(body, name) >= Some(share))
     });
     // An overloaded node can miss the time limit of one check.
-    eventually("the advice", TIMEOUT, || {
+    eventually("`check capacity` names each resource", TIMEOUT, || {
         let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
         assert_eq!(code, Some(1), "{printed}");
         names
@@ -44,7 +44,7 @@ fn assert_reaches<T>(
 fn sessions_and_agents_reach_their_limits() {
     let mut cluster = Cluster::one_with(&["opamp.max_connections=4", "agents.max=4"]);
     assert_reaches(&mut cluster, &["sessions", "agents"], 1.0, |cluster| {
-        agents(cluster.node(1), "--count 4")
+        simulate_agents(cluster.node(1), "--count 4")
     });
 }
 
@@ -70,7 +70,7 @@ mod nightly {
         assert_reaches(&mut cluster, &["memory"], 1.0, |cluster| {
             join(cluster, "node.memory_limit_bytes=67108864")
         });
-        let crowd = assert_reaches(&mut cluster, &["files"], 0.9, |cluster| {
+        let many_agents = assert_reaches(&mut cluster, &["files"], 0.9, |cluster| {
             let pid = cluster.node(2).pid();
             let open = std::fs::read_dir(format!("/proc/{pid}/fd"))
                 .unwrap()
@@ -85,12 +85,12 @@ mod nightly {
                 },
             )
             .unwrap();
-            agents(cluster.node(2), "--count 205 --seed 2")
+            simulate_agents(cluster.node(2), "--count 205 --seed 2")
         });
         wait_for(&cluster, 1, "/capacity", |body| {
-            item(body, "files")["node_id"] == 2
+            capacity_item(body, "files")["node_id"] == 2
         });
-        drop(crowd);
+        drop(many_agents);
         assert_reaches(&mut cluster, &["log"], 1.0, |cluster| {
             cluster.kill(2);
             (0..1000).for_each(|_| cluster.put_group(1, "again"));
@@ -112,16 +112,16 @@ mod nightly {
         assert_reaches(&mut cluster, &["postgres_connections"], 1.0, |cluster| {
             join(cluster, "postgres.max_pool_size=20")
         });
-        // The node restarts with its clock ten minutes ahead, so the event seems to have waited that long.
+        // The node restarts with its clock ten minutes ahead, so its unexported event appears to be ten minutes old.
         assert_reaches(
             &mut cluster,
             &["postgres_lag", "clock_skew"],
             1.0,
             |cluster| {
                 postgres.kill();
-                let _agents = agents(cluster.node(2), "--count 1");
+                let _agents = simulate_agents(cluster.node(2), "--count 1");
                 wait_for(cluster, 1, "/capacity", |body| {
-                    item(body, "postgres_lag")["used"].as_u64() > Some(0)
+                    capacity_item(body, "postgres_lag")["used"].as_u64() > Some(0)
                 });
                 cluster.stop(2);
                 let (_, library) = output(Command::new("faketime").args([
@@ -148,7 +148,7 @@ mod nightly {
     #[test]
     fn reports_reach_their_limit_when_the_log_stalls() {
         let mut cluster = Cluster::of_three();
-        let _agents = agents(
+        let _agents = simulate_agents(
             cluster.node(1),
             "--count 30 --rate 6 --profile crash-looping",
         );

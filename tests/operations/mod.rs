@@ -55,7 +55,7 @@ fn wait_for(cluster: &Cluster, slot: u64, path: &str, is_met: impl Fn(&Value) ->
 }
 
 /// Connects simulated agents to a node.
-fn agents(node: &Node, options: &str) -> Running {
+fn simulate_agents(node: &Node, options: &str) -> Running {
     let url = format!("--opamp-url=ws://{}/v1/opamp", node.opamp_addr);
     let mut command = node.ampora();
     command

@@ -1,4 +1,5 @@
-//! `ampora cluster recover`, and old members that come back afterwards.
+//! Tests `ampora cluster recover`, which turns a surviving node into a new cluster, and checks that members of the old
+//! cluster stop when they return.
 
 use serde_json::json;
 
@@ -19,24 +20,24 @@ fn assert_refuses(cluster: &Cluster, slot: u64, reason: &str) {
 #[test]
 fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
     let mut cluster = Cluster::of_three();
-    let (home, mut page) = (cluster.home_of(2), Runbook::open("quorum-lost.md", &[]));
-    let before = cluster.get(2, "/cluster")["cluster_id"].take();
+    let (home, mut runbook) = (cluster.home_of(2), Runbook::open("quorum-lost.md", &[]));
+    let old_cluster_id = cluster.get(2, "/cluster")["cluster_id"].take();
     cluster.kill(3);
-    // Node 2 is needed for the commit, and may never learn of it.
+    // With node 3 down, node 2 must store this change, but it may never learn that the change was committed.
     let hash = cluster.assign(1, "edge", "last: change\n");
     cluster.kill(1);
     wait_for(&cluster, 2, "/cluster", |view| view["quorum"] == false);
-    page.run(&home, &["quorum   no"]);
+    runbook.run(&home, &["quorum   no"]);
     cluster.kill(2);
-    page.run(&home, &["1 groups", "may be lost", "Nothing was changed"]);
-    page.run(&home, &["the only member"]);
+    runbook.run(&home, &["1 groups", "may be lost", "Nothing was changed"]);
+    runbook.run(&home, &["the only member"]);
     assert_refuses(&cluster, 2, "(1 of 1 voters)");
     cluster.start_again(2);
-    page.run(&home, &["cluster.recover", "group.put"]);
-    page.run(&home, &["ampora serve"]);
+    runbook.run(&home, &["cluster.recover", "group.put"]);
+    runbook.run(&home, &["ampora serve"]);
     let view = cluster.get(2, "/cluster");
     assert!(
-        view["cluster_id"] != before && roles(&view).len() == 1,
+        view["cluster_id"] != old_cluster_id && roles(&view).len() == 1,
         "{view}"
     );
     let mut agent = Agent::connected("edge", cluster.node(2).opamp_addr);
@@ -54,7 +55,7 @@ mod nightly {
     use crate::support::postgres::{Listen, Server, Version, sql_at};
 
     #[test]
-    fn recovery_is_refused_while_a_quorum_is_possible_and_after_another_one() {
+    fn recovery_is_refused_if_a_quorum_is_possible_or_another_node_has_recovered() {
         let mut cluster = Cluster::of_three();
         assert_refuses(&cluster, 3, "reports that the cluster has a quorum");
         cluster.kill(3);
@@ -89,7 +90,7 @@ mod nightly {
     }
 
     #[test]
-    fn an_old_majority_stops_when_it_meets_the_survivor_and_stays_down() {
+    fn the_old_majority_stops_for_good_when_it_contacts_the_recovered_node() {
         let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
         let url = postgres.database().url;
         let wait_for_export = |target: &str| {

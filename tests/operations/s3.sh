@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# s3.sh AMPORA: scheduled backups to a real S3 server over TLS. Needs OpenSSL, and rclone 1.65 or later.
+# s3.sh AMPORA: tests scheduled backups to a real S3 server over TLS. Needs OpenSSL, and rclone 1.65 or later.
 set -euo pipefail
 
 ampora="$(realpath "${1:?usage: $0 AMPORA}")"
@@ -7,7 +7,7 @@ dir="$(mktemp -d)"
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
 cd "$dir"
 
-# eventually COMMAND…
+# eventually COMMAND…: repeats the command until it succeeds, and fails after 600 attempts
 eventually() {
 	for _ in $(seq 600); do
 		if "$@"; then return; fi
@@ -18,7 +18,7 @@ eventually() {
 	exit 1
 }
 
-# serve SECRET
+# serve SECRET: starts a node in the background with this S3 secret access key
 serve() {
 	SSL_CERT_FILE=cert.pem NO_PROXY='*' "$ampora" serve --set "backup.s3.secret_access_key=$1" >node.log 2>&1 &
 }

@@ -1,4 +1,5 @@
-//! Creates the situation of each runbook, follows the page, and checks that the problem is gone.
+//! Tests the runbooks in `docs/operations`. Each test causes a problem, runs the commands of its runbook, and checks
+//! that the problem is solved.
 
 mod nightly {
     use std::fs;
@@ -8,7 +9,7 @@ mod nightly {
     use crate::crash::disk::Disk;
     use crate::listeners::certificates::Home;
     use crate::operations::runbook::Runbook;
-    use crate::operations::{TIMEOUT, agents, run_local, wait_for, wait_for_status};
+    use crate::operations::{TIMEOUT, run_local, simulate_agents, wait_for, wait_for_status};
     use crate::support::cluster::{Cluster, roles};
     use crate::support::postgres::{Listen, Server, Version, sql_at};
     use crate::support::{eventually, start_in};
@@ -23,18 +24,18 @@ mod nightly {
     }
 
     #[test]
-    fn a_node_is_lost() {
+    fn a_lost_node_is_replaced() {
         let mut cluster = Cluster::of_three();
-        let (home, mut page) = (
+        let (home, mut runbook) = (
             cluster.home_of(2),
             Runbook::open("node-lost.md", &[("NODE", "1")]),
         );
         cluster.kill(1);
         wait_for(&cluster, 2, "/cluster", |view| !roles(view)[&1].1);
-        page.run(&home, &["quorum   yes"]);
-        join(&mut cluster, 4, &page.run(&home, &["voters    2, 3"]));
+        runbook.run(&home, &["quorum   yes"]);
+        join(&mut cluster, 4, &runbook.run(&home, &["voters    2, 3"]));
         cluster.wait_for_three_voters(2);
-        assert_eq!(page.run(&home, &[]).matches("voter").count(), 3);
+        assert_eq!(runbook.run(&home, &[]).matches("voter").count(), 3);
     }
 
     #[test]
@@ -43,7 +44,7 @@ mod nightly {
         let url = postgres.database().url;
         let mut cluster = Cluster::three_with(&[&format!("postgres.url={url}")]);
         for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-            let _agents = agents(
+            let _agents = simulate_agents(
                 cluster.node(old),
                 &format!("--count 20 --profile crash-looping --seed {old}"),
             );
@@ -68,9 +69,9 @@ mod nightly {
     }
 
     #[test]
-    fn the_disk_is_full() {
+    fn a_full_disk_is_freed() {
         let (disk, home) = (Disk::new(), tempfile::tempdir().unwrap());
-        let (home, mut page) = (
+        let (home, mut runbook) = (
             home.path(),
             Runbook::open("disk-full.md", &[("DATA_DIR", "data")]),
         );
@@ -81,31 +82,31 @@ mod nightly {
         fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
         let change = || run_local(home, "groups put a --selector a=b");
         assert!(change().1.contains("the disk is almost full"));
-        page.run(home, &["storage degraded", "disk (node.data_dir)"]);
-        page.run(home, &["set-aside-1"]);
-        page.run(home, &[]);
-        assert!(!page.run(home, &[]).contains("degraded"));
+        runbook.run(home, &["storage degraded", "disk (node.data_dir)"]);
+        runbook.run(home, &["set-aside-1"]);
+        runbook.run(home, &[]);
+        assert!(!runbook.run(home, &[]).contains("degraded"));
         assert_eq!(change().0, Some(0));
     }
 
     #[test]
-    fn postgres_is_gone() {
+    fn a_lost_postgres_server_is_replaced() {
         let [old, new] =
             [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
         let url = new.database().url;
         let mut cluster = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
-        let (home, mut page) = (
+        let (home, mut runbook) = (
             cluster.home_of(1),
             Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]),
         );
         cluster.put_group(1, "before");
         wait_for_status(&home, "history degraded", false);
         old.kill();
-        let _agents = agents(cluster.node(1), "--count 3");
+        let _agents = simulate_agents(cluster.node(1), "--count 3");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 3);
         wait_for_status(&home, "history degraded", true);
-        page.run(&home, &["history degraded", "postgres_lag"]);
-        page.run(&home, &[]);
+        runbook.run(&home, &["history degraded", "postgres_lag"]);
+        runbook.run(&home, &[]);
         cluster.stop(1);
         cluster.start(1, &["--set", &format!("postgres.url={url}")]);
         let sql = "SELECT count(DISTINCT instance_uid) FROM agent_status_history, audit_events WHERE target = 'before'";
@@ -113,22 +114,22 @@ mod nightly {
             (sql_at(&url, sql).trim() == "3").then_some(())
         });
         wait_for_status(&home, "history degraded", false);
-        page.run(&home, &["ok"]);
+        runbook.run(&home, &["ok"]);
     }
 
     #[test]
-    fn a_bad_configuration_is_out() {
+    fn a_bad_configuration_is_rolled_back() {
         let cluster = Cluster::of_one();
         let variables = [
             ("GROUP", "edge"),
             ("CONFIGURATION", "edge"),
             ("GOOD_VERSION", "1"),
         ];
-        let (home, mut page) = (
+        let (home, mut runbook) = (
             cluster.home_of(1),
             Runbook::open("bad-configuration.md", &variables),
         );
-        let _agents = agents(cluster.node(1), "--count 30 --label conf=edge");
+        let _agents = simulate_agents(cluster.node(1), "--count 30 --label conf=edge");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
         let file = |exporter| {
             format!(
@@ -148,26 +149,26 @@ mod nightly {
         let good = cluster.assign(1, "edge", &file("otlp"));
         wait_until_all_run(&good);
         wait_until_all_run(&cluster.assign(1, "edge", &file("nop")));
-        page.run(&home, &["edge@2"]);
-        page.run(&home, &[]);
+        runbook.run(&home, &["edge@2"]);
+        runbook.run(&home, &[]);
         wait_until_all_run(&good);
         wait_for(&cluster, 1, "/rollouts?state=open", |open| {
             open["items"][0].is_null()
                 || open["items"][0]["counts"]["confirmed"] == 30
                     && open["items"][0]["state"] == "running"
         });
-        page.run(&home, &["edge@1"]);
+        runbook.run(&home, &["edge@1"]);
         fs::write(home.join("corrected.yaml"), file("debug")).unwrap();
-        page.run(&home, &["+exporters: {nop", "edge@3"]);
+        runbook.run(&home, &["+exporters: {nop", "edge@3"]);
     }
 
     #[test]
-    fn a_region_is_away() {
+    fn an_unreachable_region_is_reconnected() {
         let (mut eu, us) = (Cluster::of_one(), Cluster::of_one());
         crate::regions::connect(&eu, "eu", &us, &json!({"name": "us"}));
         let file = us.home_of(1).join("token").display().to_string();
         let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];
-        let mut page = Runbook::open("region-away.md", &variables);
+        let mut runbook = Runbook::open("region-away.md", &variables);
         let wait_for_state = |state: &str| {
             wait_for(&us, 1, "/regions", |list| {
                 list["items"][0]["state"] == state
@@ -175,15 +176,15 @@ mod nightly {
         };
         eu.kill(1);
         wait_for_state("unreachable");
-        page.run(&us.home_of(1), &["unreachable"]);
+        runbook.run(&us.home_of(1), &["unreachable"]);
         eu.start_again(1);
-        page.run(&eu.home_of(1), &["invitation us removed"]);
-        page.run(&us.home_of(1), &["region eu added"]);
+        runbook.run(&eu.home_of(1), &["invitation us removed"]);
+        runbook.run(&us.home_of(1), &["region eu added"]);
         wait_for_state("reachable");
     }
 
     #[test]
-    fn certificates_expire() {
+    fn expired_certificates_are_replaced() {
         let home = Home::new();
         home.put(&home.authority.sign(2020));
         let node = home.start(&["opamp", "admin"], &[]);
@@ -193,13 +194,13 @@ mod nightly {
             ("CERT_FILE", "cert.pem"),
             ("HOST_AND_PORT", &address),
         ];
-        let mut page = Runbook::open("certificates-expire.md", &variables);
-        page.run(home.dir(), &["expired"]);
+        let mut runbook = Runbook::open("certificates-expire.md", &variables);
+        runbook.run(home.dir(), &["expired"]);
         home.write("new-cert.pem", &new.certificate);
         home.write("new-key.pem", &new.key);
-        page.run(home.dir(), &["will not expire"]);
-        page.run(home.dir(), &[]);
+        runbook.run(home.dir(), &["will not expire"]);
+        runbook.run(home.dir(), &[]);
         wait_for_status(home.dir(), "expired", false);
-        page.run(home.dir(), &["2090 GMT"]);
+        runbook.run(home.dir(), &["2090 GMT"]);
     }
 }

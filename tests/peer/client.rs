@@ -31,7 +31,7 @@ pub(crate) struct Key {
 impl Key {
     pub(crate) fn new() -> Self {
         Self {
-            pair: KeyPair::generate().expect("a key"),
+            pair: KeyPair::generate().expect("key generation should succeed"),
         }
     }
 
@@ -40,11 +40,12 @@ impl Key {
     pub(crate) fn from_join_secret(secret: [u8; 32]) -> Self {
         let domain = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
         let seed = Sha256::digest([&domain[..], &secret].concat());
-        let head = hex::decode("302e020100300506032b657004220420").expect("hex");
-        let der = PrivatePkcs8KeyDer::from([&head[..], &seed].concat());
+        let header = hex::decode("302e020100300506032b657004220420")
+            .expect("the prefix should be valid hex");
+        let der = PrivatePkcs8KeyDer::from([&header[..], &seed].concat());
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
         Self {
-            pair: pair.expect("a key"),
+            pair: pair.expect("the key should be valid"),
         }
     }
 
@@ -53,21 +54,26 @@ impl Key {
         let public = self.pair.subject_public_key_info();
         let domain = b"ampora join: proof of a newcomer's key, 1\0";
         let signature = self.pair.sign(&[&domain[..], channel].concat());
-        (public.into(), signature.expect("signed").into())
+        (
+            public.into(),
+            signature.expect("signing should succeed").into(),
+        )
     }
 
     pub(crate) fn hash(&self) -> KeyHash {
         Sha256::digest(self.pair.subject_public_key_info()).into()
     }
 
-    /// Returns an expired certificate with another name for this key. Nodes only check the key.
+    /// Returns an expired certificate for this key, issued to `name`. Nodes check only the key, so they must ignore the
+    /// name and the expiry.
     fn certificate(&self, name: &str) -> CertificateDer<'static> {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
+        let mut params =
+            CertificateParams::new(vec![name.to_owned()]).expect("the name should be valid");
         params.not_before = rcgen::date_time_ymd(1999, 1, 1);
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
         params
             .self_signed(&self.pair)
-            .expect("a certificate")
+            .expect("self-signing should succeed")
             .into()
     }
 
@@ -85,13 +91,13 @@ pub(crate) fn settings(
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
-        .expect("a version")
+        .expect("the TLS version should be supported")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate));
     let mut settings = match key {
         Some(key) => builder
             .with_client_auth_cert(vec![key.certificate("expired.example")], key.private())
-            .expect("a pair"),
+            .expect("the certificate should match the key"),
         None => builder.with_no_client_auth(),
     };
     settings.alpn_protocols = protocol
@@ -107,12 +113,12 @@ pub(crate) fn as_node(key: &Key) -> ClientConfig {
 }
 
 /// Returns settings that send the certificate of one key and sign with another.
-pub(crate) fn stolen(certificate_key: &Key, signing_key: &Key) -> ClientConfig {
+pub(crate) fn with_stolen_certificate(certificate_key: &Key, signing_key: &Key) -> ClientConfig {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let signing = provider
         .key_provider
         .load_private_key(signing_key.private());
-    let signing = signing.expect("a key");
+    let signing = signing.expect("the key should be valid");
     let certified = CertifiedKey::new(vec![certificate_key.certificate("stolen.example")], signing);
     let mut settings = as_node(signing_key);
     settings.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
@@ -127,17 +133,17 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) async fn open(address: SocketAddr, settings: ClientConfig) -> io::Result<Self> {
         let tcp = TcpStream::connect(address).await?;
-        let name = ServerName::try_from("anything.example").expect("a name");
+        let name = ServerName::try_from("anything.example").expect("the name should be valid");
         let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
         let stream = tokio::time::timeout(TIMEOUT, connecting).await??;
         Ok(Self { stream })
     }
 
     /// Returns the value that binds a proof to this TLS session.
-    pub(crate) fn channel(&self) -> [u8; 32] {
+    pub(crate) fn channel_binding(&self) -> [u8; 32] {
         let session = self.stream.get_ref().1;
         let exported = session.export_keying_material([0; 32], b"EXPORTER-ampora-join-1", None);
-        exported.expect("the handshake is complete")
+        exported.expect("the handshake should be complete")
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
@@ -151,9 +157,9 @@ impl Client {
         let reading = async {
             let length = self.stream.read_u32().await?;
             let number = self.stream.read_u64().await?;
-            let _within = self.stream.read_u32().await?;
-            assert_eq!(self.stream.read_u8().await?, 2, "an answer");
-            let mut body = vec![0; usize::try_from(length).expect("within the size limit")];
+            let _timeout_ms = self.stream.read_u32().await?;
+            assert_eq!(self.stream.read_u8().await?, 2, "expected a response frame");
+            let mut body = vec![0; usize::try_from(length).expect("the length should fit")];
             self.stream.read_exact(&mut body).await?;
             Ok((number, body))
         };
@@ -164,28 +170,28 @@ impl Client {
     pub(crate) async fn wait_for_close(tcp: &mut TcpStream) {
         let mut rest = Vec::new();
         let read = tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut rest)).await;
-        drop(read.expect("ended by the other side"));
+        drop(read.expect("the node should close the connection"));
     }
 
     /// Returns the error with which the node closed the connection.
-    pub(crate) async fn end(&mut self) -> io::Error {
+    pub(crate) async fn read_error(&mut self) -> io::Error {
         self.read_response()
             .await
-            .expect_err("no response but the end of the connection")
+            .expect_err("the node should close the connection without a response")
     }
 }
 
-/// Returns a frame in the format of nodes.
+/// Encodes a frame of the peer protocol. `kind` is 1 for a request and 2 for a response.
 pub(crate) fn frame(number: u64, kind: u8, body: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(body.len()).expect("within the size limit");
-    [&head(length, number, kind)[..], body].concat()
+    let length = u32::try_from(body.len()).expect("the length should fit");
+    [&header(length, number, kind)[..], body].concat()
 }
 
 /// Returns the header of a frame.
-pub(crate) fn head(length: u32, number: u64, kind: u8) -> Vec<u8> {
-    let within_ms = 30_000_u32.to_be_bytes();
+pub(crate) fn header(length: u32, number: u64, kind: u8) -> Vec<u8> {
+    let timeout_ms = 30_000_u32.to_be_bytes();
     let (length, number) = (length.to_be_bytes(), number.to_be_bytes());
-    [&length[..], &number, &within_ms, &[kind]].concat()
+    [&length[..], &number, &timeout_ms, &[kind]].concat()
 }
 
 /// Accepts every server certificate.

@@ -1,4 +1,4 @@
-//! Invalid input at the peer listener.
+//! Sends invalid input to the peer listener, on which the nodes of a cluster communicate with each other.
 //!
 //! Such input is rejected and counted by reason, and the node continues to work.
 //!
@@ -22,22 +22,22 @@ use rustls::version::{TLS12, TLS13};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use client::{Client, Key, as_node, frame, head, settings, stolen};
+use client::{Client, Key, as_node, frame, header, settings, with_stolen_certificate};
 use node::Node;
 
-/// Largest frames that a member and a node without a member's key may send.
+/// Maximum frame sizes for a member and for a stranger, which is a client without a member's key.
 const FRAME_BYTES_MAX: u32 = 8 * 1024 * 1024 + 64 * 1024;
 const STRANGER_BYTES_MAX: u32 = 64 * 1024;
 
-/// Most connections without a member's key, and most connections from one address during the handshake.
+/// Limits on the connections of strangers, and on unfinished handshakes from one address.
 const STRANGERS_MAX: usize = 8;
-const UNKNOWN_OF_ADDRESS_MAX: usize = 16;
+const HANDSHAKES_MAX: usize = 16;
 
 fn hello() -> Vec<u8> {
-    hello_of("1")
+    hello_with_version("1")
 }
 
-fn hello_of(version: &str) -> Vec<u8> {
+fn hello_with_version(version: &str) -> Vec<u8> {
     encoded(&PeerCall::Hello(Hello {
         version: version.into(),
         level: 2,
@@ -59,19 +59,19 @@ fn join_request(public_key: Bytes, signature: Bytes) -> Vec<u8> {
 }
 
 fn encoded(call: &PeerCall) -> Vec<u8> {
-    encode_message(EnvelopeKind::PeerCall, call).expect("small")
+    encode_message(EnvelopeKind::PeerCall, call).expect("the call should be encodable")
 }
 
 async fn read_reply(client: &mut Client, number: u64) -> PeerAnswer {
-    let (reply_number, body) = client.read_response().await.expect("an answer");
+    let (reply_number, body) = client.read_response().await.expect("the node should reply");
     assert_eq!(reply_number, number);
-    decode_message(EnvelopeKind::PeerAnswer, &body).expect("an answer")
+    decode_message(EnvelopeKind::PeerAnswer, &body).expect("the reply should be decodable")
 }
 
 /// Checks that a member is served on a new connection.
 async fn assert_serves(node: &Node, member: &Key) {
     let mut client = Client::open(node.address, as_node(member)).await;
-    let client = client.as_mut().expect("a member");
+    let client = client.as_mut().expect("a member should connect");
     client.send(&frame(1, 1, &hello())).await;
     assert!(matches!(read_reply(client, 1).await, PeerAnswer::Hello(_)));
 }
@@ -81,7 +81,7 @@ fn alert(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
+async fn invalid_input_is_rejected_and_counted_and_the_node_keeps_serving() {
     let _guard = node::LISTENER_LOCK.lock().await;
     let (node, member) = (Node::start().await, Key::new());
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
@@ -103,11 +103,13 @@ async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
 
 async fn check_handshakes(node: &Node, member: &Key) {
     let before = node.refusals();
-    let mut plain = TcpStream::connect(node.address).await.expect("listens");
+    let mut plain = TcpStream::connect(node.address)
+        .await
+        .expect("should connect");
     plain
         .write_all(b"GET / HTTP/1.1\r\n\r\n")
         .await
-        .expect("sent");
+        .expect("the request should be sent");
     Client::wait_for_close(&mut plain).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
@@ -118,7 +120,7 @@ async fn check_handshakes(node: &Node, member: &Key) {
     );
     assert!(old.await.is_err(), "only TLS 1.3 is accepted");
     let other = Client::open(node.address, settings(Some(member), &TLS13, Some("h2"))).await;
-    let close_reason = other.err().expect("refused");
+    let close_reason = other.err().expect("the handshake should fail");
     assert_eq!(
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(NoApplicationProtocol))
@@ -127,13 +129,16 @@ async fn check_handshakes(node: &Node, member: &Key) {
 
     let before = node.refusals();
     let without = Client::open(node.address, settings(Some(member), &TLS13, None)).await;
-    without.expect("the handshake succeeds").end().await;
+    without
+        .expect("the handshake should succeed")
+        .read_error()
+        .await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }
 
 async fn check_keys(node: &Node, member: &Key) {
     // with TLS 1.3, the handshake of the client is complete before the server has checked its certificate
-    for (key, why) in [
+    for (key, expected) in [
         (None, CertificateRequired),
         (Some(Key::new()), AccessDenied),
     ] {
@@ -141,12 +146,12 @@ async fn check_keys(node: &Node, member: &Key) {
         let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/1"));
         let mut client = Client::open(node.address, settings)
             .await
-            .expect("the client side of the handshake succeeds");
+            .expect("the client side of the handshake should succeed");
         client.send(&frame(1, 1, &hello())).await;
-        let close_reason = client.end().await;
+        let close_reason = client.read_error().await;
         assert_eq!(
             alert(&close_reason),
-            Some(&rustls::Error::AlertReceived(why))
+            Some(&rustls::Error::AlertReceived(expected))
         );
         node.wait_for_refusals(&before, &[("key", 1)]).await;
     }
@@ -154,11 +159,11 @@ async fn check_keys(node: &Node, member: &Key) {
 
     // a certificate is not secret, so the signature must match its key
     let before = node.refusals();
-    let settings = stolen(member, &Key::new());
+    let settings = with_stolen_certificate(member, &Key::new());
     let mut client = Client::open(node.address, settings)
         .await
-        .expect("the client side of the handshake succeeds");
-    let close_reason = client.end().await;
+        .expect("the client side of the handshake should succeed");
+    let close_reason = client.read_error().await;
     assert_eq!(
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(DecryptError))
@@ -169,78 +174,78 @@ async fn check_keys(node: &Node, member: &Key) {
     let settings = as_node(member);
     let mut client = Client::open(node.address, settings.clone())
         .await
-        .expect("a member");
+        .expect("a member should be able to connect");
     client.send(&frame(1, 1, &hello())).await;
     read_reply(&mut client, 1).await;
     node.trust.set_members(&[].into());
     let before = node.refusals();
     let mut again = Client::open(node.address, settings)
         .await
-        .expect("the client side of the handshake succeeds");
-    let close_reason = again.end().await;
+        .expect("the client side of the handshake should succeed");
+    let close_reason = again.read_error().await;
     assert_eq!(
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(AccessDenied))
     );
     // the existing connection can no longer be used either
     client.send(&frame(2, 1, &hello())).await;
-    client.end().await;
+    client.read_error().await;
     node.wait_for_refusals(&before, &[("key", 2)]).await;
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
     assert_serves(node, member).await;
 }
 
 async fn check_frames(node: &Node, member: &Key) {
-    let ends: [(&str, Vec<u8>); 6] = [
-        ("oversize", head(FRAME_BYTES_MAX + 1, 1, 1)),
-        ("oversize", head(u32::MAX, 1, 1)),
-        ("malformed", head(4, 1, 9)),
+    let fatal_frames: [(&str, Vec<u8>); 6] = [
+        ("oversize", header(FRAME_BYTES_MAX + 1, 1, 1)),
+        ("oversize", header(u32::MAX, 1, 1)),
+        ("malformed", header(4, 1, 9)),
         ("unsolicited", frame(1, 2, b"what?")),
         ("replayed", frame(0, 1, &hello())),
         ("malformed", vec![0; 4096]),
     ];
-    for (reason, bytes) in ends {
+    for (reason, bytes) in fatal_frames {
         let before = node.refusals();
         let mut client = Client::open(node.address, as_node(member))
             .await
-            .expect("a member");
+            .expect("a member should be able to connect");
         client.send(&bytes).await;
-        client.end().await;
+        client.read_error().await;
         node.wait_for_refusals(&before, &[(reason, 1)]).await;
     }
 
     let before = node.refusals();
     let mut client = Client::open(node.address, as_node(member))
         .await
-        .expect("a member");
+        .expect("a member should be able to connect");
     client.send(&frame(5, 1, &hello())).await;
     assert!(matches!(
         read_reply(&mut client, 5).await,
         PeerAnswer::Hello(_)
     ));
     client.send(&frame(5, 1, &hello())).await;
-    client.end().await;
+    client.read_error().await;
     node.wait_for_refusals(&before, &[("replayed", 1)]).await;
 
     // a complete frame with invalid content is answered, and the connection stays open
     let before = node.refusals();
     let mut client = Client::open(node.address, as_node(member))
         .await
-        .expect("a member");
+        .expect("a member should be able to connect");
     let mut damaged = hello();
     damaged[12] ^= 1;
-    let crowd = PeerCall::LastSeen(vec![InstanceUid::nil(); 1001]);
+    let too_many_uids = PeerCall::LastSeen(vec![InstanceUid::nil(); 1001]);
     let bad: [(Vec<u8>, CallRefusal); 5] = [
         (b"garbage".to_vec(), CallRefusal::Unreadable),
         (damaged, CallRefusal::Unreadable),
         (Vec::new(), CallRefusal::Unreadable),
-        (encoded(&crowd), CallRefusal::TooLarge),
-        (hello_of(&"1".repeat(1025)), CallRefusal::TooLarge),
+        (encoded(&too_many_uids), CallRefusal::TooLarge),
+        (hello_with_version(&"1".repeat(1025)), CallRefusal::TooLarge),
     ];
     for (number, (body, expected)) in (1..).zip(bad) {
         client.send(&frame(number, 1, &body)).await;
         let PeerAnswer::Refused(refusal) = read_reply(&mut client, number).await else {
-            panic!("served");
+            panic!("the invalid call was served");
         };
         assert_eq!(refusal, expected);
     }
@@ -258,7 +263,7 @@ async fn check_frames(node: &Node, member: &Key) {
     for end in [1, 16, 17, whole.len() - 1] {
         let mut client = Client::open(node.address, as_node(member))
             .await
-            .expect("a member");
+            .expect("a member should be able to connect");
         client.send(&whole[..end]).await;
     }
     assert_serves(node, member).await;
@@ -273,9 +278,9 @@ async fn check_join_tokens(node: &Node) {
     for other in [Key::from_join_secret([4; 32]), Key::new()] {
         let mut client = Client::open(node.address, as_node(&other))
             .await
-            .expect("the client side of the handshake succeeds");
+            .expect("the client side of the handshake should succeed");
         client.send(&frame(1, 1, &hello())).await;
-        let close_reason = client.end().await;
+        let close_reason = client.read_error().await;
         assert_eq!(
             alert(&close_reason),
             Some(&rustls::Error::AlertReceived(AccessDenied))
@@ -286,7 +291,7 @@ async fn check_join_tokens(node: &Node) {
     let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
-        .expect("the token is accepted");
+        .expect("the token should be accepted");
     for (number, call) in [
         (1, PeerCall::LastSeen(vec![])),
         (2, PeerCall::Body(BodyHash([1; 32]))),
@@ -299,7 +304,7 @@ async fn check_join_tokens(node: &Node) {
         );
     }
     node.wait_for_refusals(&before, &[("stranger", 2)]).await;
-    // only four calls are allowed
+    // A stranger may make only four calls on a connection, so the fifth closes it.
     for number in 3..=5 {
         client.send(&frame(number, 1, &hello())).await;
     }
@@ -309,20 +314,20 @@ async fn check_join_tokens(node: &Node) {
             PeerAnswer::Hello(_)
         ));
     }
-    client.end().await;
+    client.read_error().await;
 
     let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
-        .expect("the token is accepted");
-    client.send(&head(STRANGER_BYTES_MAX + 1, 1, 1)).await;
-    client.end().await;
+        .expect("the token should be accepted");
+    client.send(&header(STRANGER_BYTES_MAX + 1, 1, 1)).await;
+    client.read_error().await;
     node.wait_for_refusals(&before, &[("oversize", 1)]).await;
     node.trust.set_join_tokens(&[].into());
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
-        .expect("the client side of the handshake succeeds");
-    let close_reason = client.end().await;
+        .expect("the client side of the handshake should succeed");
+    let close_reason = client.read_error().await;
     assert_eq!(
         alert(&close_reason),
         Some(&rustls::Error::AlertReceived(AccessDenied))
@@ -335,8 +340,8 @@ async fn check_key_proofs(node: &Node, member: &Key) {
     node.trust.set_join_tokens(&[bearer.hash()].into());
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
-        .expect("the token is accepted");
-    let channel = client.channel();
+        .expect("the token should be accepted");
+    let channel = client.channel_binding();
     let (public, signature) = own.prove(&channel);
     let before = node.refusals();
     let bad = [
@@ -371,7 +376,7 @@ async fn check_key_proofs(node: &Node, member: &Key) {
     // a proof is not valid in another session
     let mut again = Client::open(node.address, as_node(&bearer))
         .await
-        .expect("the token is accepted");
+        .expect("the token should be accepted");
     again
         .send(&frame(1, 1, &join_request(public, signature)))
         .await;
@@ -383,8 +388,8 @@ async fn check_key_proofs(node: &Node, member: &Key) {
     // a member does not use a join token
     let mut client = Client::open(node.address, as_node(member))
         .await
-        .expect("a member");
-    let (public, signature) = own.prove(&client.channel());
+        .expect("a member should be able to connect");
+    let (public, signature) = own.prove(&client.channel_binding());
     client
         .send(&frame(1, 1, &join_request(public, signature)))
         .await;
@@ -395,16 +400,16 @@ async fn check_key_proofs(node: &Node, member: &Key) {
 
 /// A removed node is informed of its removal, regardless of its request. This is not counted as a rejection.
 async fn check_removed_node(node: &Node) {
-    let gone = Key::new();
+    let removed = Key::new();
     let notice = RemovalNotice {
         cluster_id: 7,
         node: NodeId(5),
     };
-    node.trust.set_removed(&[(gone.hash(), notice)].into());
+    node.trust.set_removed(&[(removed.hash(), notice)].into());
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&gone))
+    let mut client = Client::open(node.address, as_node(&removed))
         .await
-        .expect("the connection is accepted");
+        .expect("the connection should be accepted");
     let seen = encoded(&PeerCall::LastSeen(vec![]));
     for (number, call) in [(1, hello()), (2, seen)] {
         client.send(&frame(number, 1, &call)).await;
@@ -425,7 +430,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     while held.len() < STRANGERS_MAX {
         let mut client = Client::open(node.address, as_node(&key))
             .await
-            .expect("the token is accepted");
+            .expect("the token should be accepted");
         client.send(&frame(1, 1, &hello())).await;
         // the slots of earlier connections may become free a moment later
         if client.read_response().await.is_ok() {
@@ -435,9 +440,9 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     let before = node.refusals();
     let mut client = Client::open(node.address, as_node(&key))
         .await
-        .expect("the client side of the handshake succeeds");
+        .expect("the client side of the handshake should succeed");
     client.send(&frame(1, 1, &hello())).await;
-    client.end().await;
+    client.read_error().await;
     node.wait_for_refusals(&before, &[("overloaded", 1)]).await;
     assert_serves(node, member).await;
     drop(held);
@@ -446,10 +451,14 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     // silent connections only affect their own address, and only for a limited time
     let before = node.refusals()["overloaded"];
     let mut silent = Vec::new();
-    for _ in 0..2 * UNKNOWN_OF_ADDRESS_MAX {
-        silent.push(TcpStream::connect(node.address).await.expect("listens"));
+    for _ in 0..2 * HANDSHAKES_MAX {
+        silent.push(
+            TcpStream::connect(node.address)
+                .await
+                .expect("should connect"),
+        );
     }
-    node.wait_until(|refused| refused["overloaded"] >= before + UNKNOWN_OF_ADDRESS_MAX as u64)
+    node.wait_until(|refused| refused["overloaded"] >= before + HANDSHAKES_MAX as u64)
         .await;
     drop(silent);
     let again = async {
@@ -465,11 +474,13 @@ async fn check_connection_limits(node: &Node, member: &Key) {
         }
     };
     let served = tokio::time::timeout(client::TIMEOUT, again).await;
-    served.expect("a member can connect again");
+    served.expect("a member should be able to connect again");
 
     // a connection that stays silent is closed
     let before = node.refusals();
-    let mut silent = TcpStream::connect(node.address).await.expect("listens");
+    let mut silent = TcpStream::connect(node.address)
+        .await
+        .expect("should connect");
     Client::wait_for_close(&mut silent).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }

@@ -1,4 +1,4 @@
-//! The peer listener of a node, without the rest of the node.
+//! Runs the peer listener, which accepts connections from other nodes, without the rest of a node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use futures_util::future::{BoxFuture, ready};
 
 use super::client::TIMEOUT;
 
-const REFUSED: &str = "ampora_peer_refused_total";
+const REFUSALS_METRIC: &str = "ampora_peer_refused_total";
 
 /// Held by each test that runs a peer listener in this process, because all listeners share the counters of rejections.
 pub(crate) static LISTENER_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -79,15 +79,15 @@ impl Drop for Node {
 impl Node {
     /// Starts the listener. There can be only one in a process, because the counters belong to the process.
     pub(crate) async fn start() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let metrics = Metrics::install().expect("no recorder is installed yet");
+        let dir = tempfile::tempdir().expect("the directory should be created");
+        let metrics = Metrics::install().expect("no recorder should be installed yet");
         let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
-        let key = NodeKey::load_or_generate(dir.path()).expect("a key");
-        let any = "127.0.0.1:0".parse().expect("an address");
+        let key = NodeKey::load_or_generate(dir.path()).expect("the node key should be created");
+        let any_port = "127.0.0.1:0".parse().expect("the address should be valid");
         let opened =
-            PeerListener::open(any, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
+            PeerListener::open(any_port, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
         Self {
-            address: opened.expect("a port"),
+            address: opened.expect("the listener should open"),
             trust,
             metrics,
             tasks,
@@ -97,7 +97,9 @@ impl Node {
     /// Returns the numbers of rejections by reason.
     pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
         let text = self.metrics.render();
-        let lines = text.lines().filter_map(|line| line.strip_prefix(REFUSED));
+        let lines = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(REFUSALS_METRIC));
         lines
             .filter_map(|line| {
                 let (label, count) = line.rsplit_once(' ')?;
@@ -111,11 +113,13 @@ impl Node {
     pub(crate) async fn wait_for_refusals(
         &self,
         before: &BTreeMap<String, u64>,
-        more: &[(&str, u64)],
+        added: &[(&str, u64)],
     ) {
         let mut expected = before.clone();
-        for (reason, count) in more {
-            *expected.get_mut(*reason).expect("a reason") += count;
+        for (reason, count) in added {
+            *expected
+                .get_mut(*reason)
+                .expect("the metric should have this reason") += count;
         }
         self.wait_until(|refused| *refused == expected).await;
     }

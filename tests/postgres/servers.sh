@@ -19,7 +19,7 @@ die() {
 	exit 1
 }
 
-# Returns the newest installed version of the distribution.
+# Returns the newest Postgres version that is installed from the distribution's packages.
 distribution() {
 	local programs
 	programs="$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort -V | tail -n 1)"
@@ -75,7 +75,7 @@ main() {
 	if missing; then install; fi
 	mkdir -p "$cache"
 	if ! as_server test -x "$cache"; then
-		# Only root can read the repository. TMPDIR is no alternative, because the gate uses a new one for each run.
+		# Only root can read the repository. TMPDIR cannot hold the cache, because each CI run uses a new one.
 		cache="/tmp/ampora-postgres-$(id -u)"
 		mkdir -p "$cache"
 		[ -O "$cache" ] || die "$cache belongs to somebody else"

@@ -1,4 +1,6 @@
-//! Calls every route with the key of an invited cluster, bypassing the checks of that cluster's own API.
+//! Tests that a cluster enforces the grant (`read` or `rollouts`) with which it has invited another cluster.
+//!
+//! The test calls every route directly with the invited cluster's key, bypassing the checks of that cluster's own API.
 
 use std::sync::Arc;
 
@@ -42,9 +44,9 @@ impl<'a> Intruder<'a> {
             &json!({"name": name, "grant": name}),
         ))
         .unwrap();
-        let own = NodeKey::from_join_secret(&ampora::entropy::bytes()).unwrap();
-        let roster = json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(own.key_hash())], "addresses": []});
-        let both = [token.key().unwrap(), own].map(|key| {
+        let node_key = NodeKey::from_join_secret(&ampora::entropy::bytes()).unwrap();
+        let roster = json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
+        let callers = [token.key().unwrap(), node_key].map(|key| {
             let roster = Roster {
                 lineage: token.cluster,
                 index: 0,
@@ -59,14 +61,14 @@ impl<'a> Intruder<'a> {
             }
         });
         assert_eq!(
-            both[0].call(
+            callers[0].call(
                 "post",
                 "/region/v1/accept",
                 &json!({"region": "eu", "roster": roster})
             ),
             "ok"
         );
-        both
+        callers
     }
 
     /// Returns `ok` or the code of the refusal.
@@ -104,7 +106,7 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
     let uid = agents(&eu, &["edge"])[0].uid.to_string();
     eu.assign(1, "edge", "a: 1");
     let rollout = column(&eu.get(1, "/rollouts"), "/id").remove(0);
-    let [holder, mut reader] = Intruder::invited(&eu, &runtime, "read");
+    let [token_holder, mut reader] = Intruder::invited(&eu, &runtime, "read");
     let [_, writer] = Intruder::invited(&eu, &runtime, "rollouts");
     let document = eu.get(1, "/openapi.json");
     let paths = document["paths"].as_object().unwrap();
@@ -116,8 +118,8 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
             .replace("{name}", "edge")
             .replace(['{', '}'], "");
         for method in operations.as_object().unwrap().keys() {
-            let codes =
-                [&holder, &reader, &writer].map(|caller| caller.call(method, &path, &Value::Null));
+            let codes = [&token_holder, &reader, &writer]
+                .map(|caller| caller.call(method, &path, &Value::Null));
             let expected = match (&**method, route.trim_start_matches("/api/v1")) {
                 ("get", "/agents/{uid}/components") => ["not_reported"; 2],
                 ("get", route) if READABLE.contains(&route) => ["ok"; 2],

@@ -1,4 +1,5 @@
-//! A fake region that claims a later version and sends invalid or oversized answers.
+//! Tests a cluster against a fake remote cluster (a region) that claims a later version and sends invalid or oversized
+//! responses.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -23,11 +24,11 @@ use super::*;
 use crate::peer::node::{LISTENER_LOCK, TestHandler};
 
 /// Accepts any key. The parameter `text` of a request chooses the answer.
-struct Hostile {
+struct HostileRegion {
     contact: String,
 }
 
-impl RegionHandler for Hostile {
+impl RegionHandler for HostileRegion {
     fn trusts(&self, _: &KeyHash) -> bool {
         true
     }
@@ -41,14 +42,14 @@ impl RegionHandler for Hostile {
             write_timeout: TIMEOUT,
             listener: "test",
         };
-        let handler = move |request| answer(request, contact.clone());
+        let handler = move |request| respond(request, contact.clone());
         Box::pin(async move {
             drop(serve_http(stream, HttpVersion::Http2, handler, limits, &Tasks::new()).await)
         })
     }
 }
 
-async fn answer(request: Request<Incoming>, contact: String) -> Response<Body> {
+async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> {
     let (head, body) = request.into_parts();
     drop(body.collect().await);
     let page =
@@ -105,7 +106,7 @@ fn answers_of_a_region_are_bounded_and_refused_with_the_reason() {
         "roster": {"cluster_id": "7", "index": 1, "keys": [hex::encode(key.key_hash())], "addresses": [address], "new": 1},
         "summary": {"agents": {}, "rollouts": {}, "cluster": {"quorum": true, "nodes": 1, "live": 1}, "new": 1},
     });
-    let handler: Arc<dyn RegionHandler> = Arc::new(Hostile {
+    let handler: Arc<dyn RegionHandler> = Arc::new(HostileRegion {
         contact: contact.to_string(),
     });
     trust.set_region_handler(&handler);
@@ -118,17 +119,17 @@ fn answers_of_a_region_are_bounded_and_refused_with_the_reason() {
         }
         .encode_invitation()
     };
-    let foreign = json!({"name": "eu", "token": token([0; 32])});
+    let wrong_key_request = json!({"name": "eu", "token": token([0; 32])});
     assert_refused(
-        us.post(1, "/regions", &foreign),
+        us.post(1, "/regions", &wrong_key_request),
         "region_unreachable",
         "has an unknown key",
     );
     assert_eq!(add(&us, "eu", &token(key.key_hash())).1["version"], "0.3.0");
-    bad_answers_are_left_out(&us);
+    check_invalid_responses_are_omitted(&us);
 }
 
-fn bad_answers_are_left_out(us: &Cluster) {
+fn check_invalid_responses_are_omitted(us: &Cluster) {
     us.until(
         1,
         "/agents/counts?region=eu&text=undeclared",

@@ -1,4 +1,7 @@
-//! Tests of regions, with one real process per cluster. `chaos/field` tests failures of the network.
+//! Tests of regions: independent clusters that are connected, so that one can query another and start rollouts there.
+//!
+//! Each cluster is one real process, held in a variable named after its region (`eu`, `us`, `ap`). Network failures are
+//! tested in `chaos/field`.
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod grants;

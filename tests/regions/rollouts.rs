@@ -1,11 +1,14 @@
-//! Rollouts in another region: explicit intent, the limits of the invitation, and the audit on both sides.
+//! Tests rollouts that one cluster starts in another region.
+//!
+//! The request must state how many agents it may affect and stay within the limits of the invitation. Both clusters
+//! must record it in their audit logs.
 
 use ampora::clock::{SystemClock, rfc3339};
 use ampora_raft::time::Clock;
 
 use super::*;
 
-fn request(changes: &Value) -> Value {
+fn rollout_request(changes: &Value) -> Value {
     let mut body = json!({"region": "eu", "group": "dev", "configuration": {"name": "edge"}, "max_affected": 2});
     body.as_object_mut()
         .unwrap()
@@ -39,7 +42,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offers(1);
         agent.apply();
     }
-    let local = column(&eu.get(1, "/rollouts?group=dev"), "/id").remove(0);
+    let local_rollout = column(&eu.get(1, "/rollouts?group=dev"), "/id").remove(0);
     // This ends the local rollout.
     eu.change(
         1,
@@ -48,9 +51,9 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         &json!({"configuration": null}),
     );
     let hash = us.assign(1, "edge", "a: 2");
-    refusals_store_nothing(&eu, &us, &local);
+    check_refusals_store_nothing(&eu, &us, &local_rollout);
 
-    let staged = request(&json!({"stages": [{"percent": 100}]}));
+    let staged = rollout_request(&json!({"stages": [{"percent": 100}]}));
     let [first, repeated] = [(); 2].map(|()| {
         let send = || us.keyed(1, Method::POST, "/rollouts", Some(&staged), "once");
         eventually("an outcome", TIMEOUT, || {
@@ -64,7 +67,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         "{first}"
     );
     let id = first["id"].as_str().unwrap();
-    only_the_host_ends_its_own_pause(&eu, &us, id);
+    check_only_the_host_resumes_its_pause(&eu, &us, id);
     let sent = us.get(1, "/audit?action=region.send_version");
     let actor = format!("{}@us", column(&sent, "/actor")[0]);
     let actions = column(&eu.get(1, &format!("/audit?actor={actor}")), "/action").join(" ");
@@ -73,7 +76,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         "{actions}"
     );
 
-    a_removed_invitation_leaves_nothing_scheduled(&eu, &us);
+    check_removal_cancels_scheduled_rollouts(&eu, &us);
     us.kill(1);
     for agent in &mut connected[..2] {
         agent.wait_for_offer_of(&hash);
@@ -87,8 +90,8 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     );
 }
 
-fn only_the_host_ends_its_own_pause(eu: &Cluster, us: &Cluster, id: &str) {
-    let steer = |from, command: &str| {
+fn check_only_the_host_resumes_its_pause(eu: &Cluster, us: &Cluster, id: &str) {
+    let send_command = |from, command: &str| {
         post(
             from,
             &format!("/rollouts/{id}/{command}?region=eu"),
@@ -96,19 +99,23 @@ fn only_the_host_ends_its_own_pause(eu: &Cluster, us: &Cluster, id: &str) {
         )
     };
     assert_prints(us, &format!("rollouts pause {id} --region eu"), "paused");
-    assert_eq!(steer(us, "resume").0, 200);
-    assert_eq!(steer(us, "pause").0, 200);
-    assert_eq!(steer(eu, "pause").1["state"], "paused");
-    assert_refused(steer(us, "resume"), "region_forbidden", "local operator");
-    assert_eq!(steer(eu, "resume").0, 200);
+    assert_eq!(send_command(us, "resume").0, 200);
+    assert_eq!(send_command(us, "pause").0, 200);
+    assert_eq!(send_command(eu, "pause").1["state"], "paused");
+    assert_refused(
+        send_command(us, "resume"),
+        "region_forbidden",
+        "local operator",
+    );
+    assert_eq!(send_command(eu, "resume").0, 200);
 }
 
-fn refusals_store_nothing(eu: &Cluster, us: &Cluster, local: &str) {
+fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str) {
     let stages = json!([{"percent": 100}]);
     for (changes, reason) in [
         (json!({"group": "prod"}), "0 of 1"),
         (json!({"group": "empty"}), "0 of 0"),
-        (json!({"replaces": local}), "not started by"),
+        (json!({"replaces": local_rollout}), "not started by"),
         (json!({"allow_missing": true}), "components"),
         (json!({"stages": stages, "on_gate": "pause"}), "by itself"),
         (
@@ -117,7 +124,7 @@ fn refusals_store_nothing(eu: &Cluster, us: &Cluster, local: &str) {
         ),
     ] {
         assert_refused(
-            post(us, "/rollouts", &request(&changes)),
+            post(us, "/rollouts", &rollout_request(&changes)),
             "region_forbidden",
             reason,
         );
@@ -140,7 +147,11 @@ fn refusals_store_nothing(eu: &Cluster, us: &Cluster, local: &str) {
             "us may change 2",
         ),
     ] {
-        assert_refused(post(us, "/rollouts", &request(&changes)), code, reason);
+        assert_refused(
+            post(us, "/rollouts", &rollout_request(&changes)),
+            code,
+            reason,
+        );
     }
     assert_refused(
         post(eu, "/rollouts/1/pause?region=us", &json!({})),
@@ -159,7 +170,7 @@ fn refusals_store_nothing(eu: &Cluster, us: &Cluster, local: &str) {
     );
 }
 
-fn a_removed_invitation_leaves_nothing_scheduled(eu: &Cluster, us: &Cluster) {
+fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
     eu.change(
         1,
         Method::PUT,
@@ -169,7 +180,7 @@ fn a_removed_invitation_leaves_nothing_scheduled(eu: &Cluster, us: &Cluster) {
     let tomorrow = rfc3339(SystemClock.wall_ms() + 86_400_000);
     let plan = json!({"group": "later", "stages": [{"percent": 100}], "start_at": tomorrow});
     assert_eq!(
-        post(us, "/rollouts", &request(&plan)).1["state"],
+        post(us, "/rollouts", &rollout_request(&plan)).1["state"],
         "scheduled"
     );
     eu.run(1, &["regions", "remove", "us"]);

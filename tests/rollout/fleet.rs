@@ -1,4 +1,4 @@
-//! A node with simulated agents and a group `all` that contains them.
+//! The fixture of the rollout tests: one node with simulated agents, and a group `all` that contains them.
 
 use std::time::{Duration, Instant};
 
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::support::{Node, start_in};
 
 /// A configuration that every agent accepts.
-pub(crate) const GOOD: &str = "good: 1\n";
+pub(crate) const GOOD_CONFIG: &str = "good: 1\n";
 /// A configuration that agents reject or fail with, depending on their profile.
-pub(crate) const BAD: &str = "bad: simulate-bad\n";
+pub(crate) const BAD_CONFIG: &str = "bad: simulate-bad\n";
 
 /// Time limit for a rollout in a debug build on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -29,7 +29,7 @@ pub(crate) struct Fleet {
 impl Fleet {
     /// Starts a node with connected agents. `args` are appended to `ampora serve`.
     pub(crate) async fn start(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
-        let home = tempfile::tempdir().expect("a directory");
+        let home = tempfile::tempdir().expect("the directory should be created");
         let node = start_in(home.path(), args);
         let simulated = connect_agents(&node, agents, profile).await;
         let fleet = Fleet {
@@ -39,7 +39,7 @@ impl Fleet {
             home,
         };
         let deadline = Instant::now() + TIMEOUT;
-        while fleet.agents().await < agents {
+        while fleet.reporting_agent_count().await < agents {
             assert!(Instant::now() < deadline, "not all agents are connected");
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -47,12 +47,12 @@ impl Fleet {
     }
 
     /// Like [`Self::start`], with agents that already run a good configuration.
-    pub(crate) async fn settled(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
+    pub(crate) async fn start_configured(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
         let fleet = Fleet::start(agents, profile, args).await;
-        fleet.version(GOOD).await;
+        fleet.create_version(GOOD_CONFIG).await;
         let body =
             json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
-        fleet.put(&body).await;
+        fleet.put_group(&body).await;
         fleet
             .until("all agents run the good version", |group| {
                 group["confirmed"] == agents
@@ -63,7 +63,7 @@ impl Fleet {
 
     /// Kills the node and starts it again at the same address.
     pub(crate) async fn restart(&mut self, args: &[&str]) {
-        let node = self.node.take().expect("a node");
+        let node = self.node.take().expect("the node should be running");
         let listen = format!("opamp.listen={}", node.opamp_addr);
         node.kill();
         let args = [args, &["--set", &listen]].concat();
@@ -76,7 +76,7 @@ impl Fleet {
     }
 
     fn node(&self) -> &Node {
-        self.node.as_ref().expect("a node")
+        self.node.as_ref().expect("the node should be running")
     }
 
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
@@ -86,29 +86,32 @@ impl Fleet {
         if let Some(body) = body {
             request = request.json(body);
         }
-        success_json(request.send().await.expect("an answer")).await
+        success_json(request.send().await.expect("the node should respond")).await
     }
 
-    async fn agents(&self) -> usize {
+    async fn reporting_agent_count(&self) -> usize {
         let list = self.request(Method::GET, "/agents?limit=1000", None).await;
-        let items = list["items"].as_array().expect("a list").iter();
+        let items = list["items"]
+            .as_array()
+            .expect("`items` should be an array")
+            .iter();
         items.filter(|agent| agent["health"].is_object()).count()
     }
 
     /// Creates the next version of `edge` and returns the reference to it that groups use.
-    pub(crate) async fn version(&self, body: &str) -> Value {
+    pub(crate) async fn create_version(&self, body: &str) -> Value {
         let node = self.node();
         let url = format!("{}/api/v1/configurations/edge/versions", node.admin_url);
         let request = self.client.post(url).bearer_auth(&node.token);
         let request = request
             .header("content-type", "text/yaml")
             .body(body.to_owned());
-        let created = success_json(request.send().await.expect("an answer")).await;
+        let created = success_json(request.send().await.expect("the node should respond")).await;
         json!({"name": "edge", "version": created["version"], "hash": created["hash"]})
     }
 
     /// Changes the group.
-    pub(crate) async fn put(&self, body: &Value) -> Value {
+    pub(crate) async fn put_group(&self, body: &Value) -> Value {
         self.request(Method::PUT, "/groups/all", Some(body)).await
     }
 
@@ -118,11 +121,11 @@ impl Fleet {
             .await
     }
 
-    /// Stops all agents and starts only the first ones again. The records of the others remain.
-    pub(crate) async fn leave_only(self, agents: usize) -> Fleet {
+    /// Stops all agents and starts only the first `agents` of them again. The records of the others remain.
+    pub(crate) async fn shrink_to(self, agents: usize) -> Fleet {
         let before = self.summary().agents;
         self.simulated.stop().await;
-        let node = self.node.expect("a node");
+        let node = self.node.expect("the node should be running");
         let fleet = Fleet {
             simulated: connect_agents(&node, agents, Profile::Idle).await,
             node: Some(node),
@@ -189,15 +192,20 @@ impl Fleet {
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> f64 {
         let url = format!("{}/metrics", self.node().admin_url);
-        let response = self.client.get(url).send().await.expect("an answer");
-        let text = response.text().await.expect("text");
+        let response = self
+            .client
+            .get(url)
+            .send()
+            .await
+            .expect("the node should respond");
+        let text = response.text().await.expect("the body should be text");
         let mut lines = text.lines();
         let line = lines.find(|line| {
             line.strip_prefix(name)
                 .is_some_and(|rest| rest.starts_with(' '))
         });
         let value = line.and_then(|line| line.rsplit(' ').next());
-        value.map_or(0.0, |value| value.parse().expect("a number"))
+        value.map_or(0.0, |value| value.parse().expect("should be a number"))
     }
 
     /// Waits until a metric has a value. Gauges may be cached.
@@ -224,7 +232,9 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
         .iter()
         .map(|node| format!("ws://{}/v1/opamp", node.opamp_addr));
     SimulationPlan {
-        urls: urls.map(|url| url.parse().expect("a URL")).collect(),
+        urls: urls
+            .map(|url| url.parse().expect("the URL should be valid"))
+            .collect(),
         agents,
         per_socket: 20,
         profile,
@@ -238,18 +248,20 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
     }
 }
 
-/// Connects agents. Agents with the same numbers have the same identity.
+/// Connects agents. The seed is fixed, so every call gives the agents the same identities.
 async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let plan = plan(&[node], agents, profile);
-    let mut simulated = SimulatedFleet::start(plan).await.expect("an address");
-    let silent: ampora::simulate::ProgressCallback = Box::new(|_| {});
-    simulated.run(None, &silent).await;
+    let mut simulated = SimulatedFleet::start(plan)
+        .await
+        .expect("the agents should start");
+    let ignore_progress: ampora::simulate::ProgressCallback = Box::new(|_| {});
+    simulated.run(None, &ignore_progress).await;
     simulated
 }
 
 async fn success_json(response: Response) -> Value {
     let status = response.status();
-    let body = response.text().await.expect("a body");
+    let body = response.text().await.expect("the body should be readable");
     assert!(status.is_success(), "{status}: {body}");
-    serde_json::from_str(&body).expect("JSON")
+    serde_json::from_str(&body).expect("the body should be JSON")
 }

@@ -9,23 +9,24 @@ use std::time::Duration;
 use ampora::simulate::Profile;
 use serde_json::json;
 
-use fleet::{BAD, Fleet, GOOD};
+use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
 
 /// Number of agents. The first batch is a small part of them.
 const AGENTS: usize = 400;
 /// Size of the first batch.
 const FIRST_BATCH: u64 = 10;
-/// Time in which a rollout would continue if it did not stop.
+/// How long a test watches a stopped rollout to verify that it does not continue.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
-/// How long a batch waits for an agent that does not respond. A faster rollout has not waited for any.
+/// How long a batch waits for an agent that does not respond. A rollout that finishes sooner cannot have waited for
+/// such an agent.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
     let fleet = Fleet::start(AGENTS, Profile::Refusing, &[]).await;
-    let good = fleet.version(GOOD).await;
+    let good = fleet.create_version(GOOD_CONFIG).await;
     fleet
-        .put(&json!({"selector": "*", "configuration": {"name": "edge"}}))
+        .put_group(&json!({"selector": "*", "configuration": {"name": "edge"}}))
         .await;
     let mut batch_sizes = Vec::new();
     fleet
@@ -45,7 +46,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
         })
         .await;
     batch_sizes.dedup();
-    // a slow test may miss any batch
+    // Polling may miss any of the batches, so only check that the observed sizes belong to this sequence.
     let doubling = [10, 20, 40, 80, 160, 320, 400];
     assert!(
         !batch_sizes.is_empty()
@@ -54,8 +55,10 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
         "{batch_sizes:?}"
     );
 
-    fleet.version(BAD).await;
-    fleet.put(&json!({"configuration": {"name": "edge"}})).await;
+    fleet.create_version(BAD_CONFIG).await;
+    fleet
+        .put_group(&json!({"configuration": {"name": "edge"}}))
+        .await;
     fleet
         .until(
             "the version is quarantined and all agents run the previous one",
@@ -93,12 +96,12 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_makes_agents_unhealthy_is_reverted() {
-    // an agent must stay unhealthy for some time before it counts as failed, at most as long as a batch waits
+    // an agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
     let args = ["--set", "rollout.confirm_timeout_seconds=10"];
-    let fleet = Fleet::settled(AGENTS, Profile::Breaking, &args).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &args).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until(
@@ -118,10 +121,10 @@ async fn a_version_that_makes_agents_unhealthy_is_reverted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
     let args = ["--set", "rollout.confirm_timeout_seconds=1"];
-    let fleet = Fleet::settled(AGENTS, Profile::Silent, &args).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(AGENTS, Profile::Silent, &args).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("the first batch has received the version", |_| {
@@ -144,10 +147,10 @@ async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
-    let fleet = Fleet::settled(AGENTS, Profile::Refusing, &[]).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(AGENTS, Profile::Refusing, &[]).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "all-at-once"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "all-at-once"}))
         .await;
     fleet
         .until(
@@ -156,8 +159,10 @@ async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
         )
         .await;
     fleet.until_metric("ampora_config_quarantined", 1.0).await;
-    fleet.version("good: 3\n").await;
-    fleet.put(&json!({"configuration": {"name": "edge"}})).await;
+    fleet.create_version("good: 3\n").await;
+    fleet
+        .put_group(&json!({"configuration": {"name": "edge"}}))
+        .await;
     fleet
         .until("a corrected version replaces it", |group| {
             group["settled"]["version"] == 3 && group["confirmed"] == AGENTS
@@ -170,10 +175,10 @@ async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     let args = ["--set", "rollout.confirm_timeout_seconds=600"];
-    let mut fleet = Fleet::settled(AGENTS, Profile::Silent, &args).await;
-    fleet.version(BAD).await;
+    let mut fleet = Fleet::start_configured(AGENTS, Profile::Silent, &args).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("the first batch has received the version", |_| {
@@ -192,13 +197,13 @@ async fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     fleet.stop().await;
 }
 
-/// In a small group, ten agents would be all of them, so one agent tries the version first.
+/// In a small group, the usual first batch of ten would cover every agent, so one agent tries the version first.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_batch_of_a_small_group_is_one_agent() {
-    let fleet = Fleet::settled(6, Profile::Refusing, &[]).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(6, Profile::Refusing, &[]).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("one agent rejects the version", |group| {
@@ -207,8 +212,10 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
         .await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     assert_eq!(fleet.bad_offers(), 1);
-    let good = fleet.version("good: 3\n").await;
-    fleet.put(&json!({"configuration": {"name": "edge"}})).await;
+    let good = fleet.create_version("good: 3\n").await;
+    fleet
+        .put_group(&json!({"configuration": {"name": "edge"}}))
+        .await;
     fleet
         .until("all agents run the corrected version", |group| {
             group["settled"] == good && group["confirmed"] == 6
@@ -220,10 +227,10 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_below_the_failure_limit_is_rolled_back_when_all_its_agents_have_failed() {
     let args = ["--set", "rollout.confirm_timeout_seconds=1"];
-    let fleet = Fleet::settled(1, Profile::Refusing, &args).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(1, Profile::Refusing, &args).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
     fleet
         .until("the rollout has ended", |group| {
@@ -236,15 +243,15 @@ async fn a_group_below_the_failure_limit_is_rolled_back_when_all_its_agents_have
 /// Agents that no longer exist neither delay a rollout nor count as affected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_does_not_wait_for_disconnected_agents() {
-    let fleet = Fleet::settled(200, Profile::Idle, &[]).await;
-    let fleet = fleet.leave_only(20).await;
-    let good = fleet.version("good: 2\n").await;
+    let fleet = Fleet::start_configured(200, Profile::Idle, &[]).await;
+    let fleet = fleet.shrink_to(20).await;
+    let good = fleet.create_version("good: 2\n").await;
     let change = json!({"configuration": {"name": "edge"}, "pace": "slow-start"});
     let dry_run = fleet.dry_run_put(&change).await;
     assert_eq!(dry_run["would_change"]["count"], 20, "{dry_run}");
     assert_eq!(dry_run["would_change"]["disconnected"], 180, "{dry_run}");
     let began = std::time::Instant::now();
-    fleet.put(&change).await;
+    fleet.put_group(&change).await;
     fleet
         .until("all connected agents run the version", |group| {
             group["settled"] == good && group["confirmed"] == 20 && group["disconnected"] == 180

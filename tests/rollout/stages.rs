@@ -1,19 +1,21 @@
-//! Staged rollouts. The agents themselves count the offers that they receive.
+//! Tests rollouts that proceed in stages. The agents themselves count the offers that they receive.
 
 use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::fleet::{BAD, GOOD, TIMEOUT, plan};
+use super::fleet::{BAD_CONFIG, GOOD_CONFIG, TIMEOUT, plan};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
-/// The group `edge`, which runs a good version. A tenth of it has the label `ring=canary`. In both rings, 30 % of the
-/// agents react to the second version with the given profile.
+/// A cluster with the group `edge`, whose agents run a good version.
+///
+/// A tenth of the agents has the label `ring=canary`, the others `ring=rest`. In each ring, 30 % are *fragile*: their
+/// profile determines how they react to the bad second version.
 struct Rings {
     cluster: Cluster,
-    /// Fragile and robust canaries, then the fragile and robust rest.
+    /// Four sets of agents: fragile canaries, robust canaries, other fragile agents, and other robust agents.
     agents: Vec<SimulatedFleet>,
     size: usize,
     runtime: Runtime,
@@ -21,7 +23,7 @@ struct Rings {
 
 impl Rings {
     fn new(cluster: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
-        let runtime = Runtime::new().expect("a runtime");
+        let runtime = Runtime::new().expect("the runtime should start");
         let nodes: Vec<_> = slots.iter().map(|slot| cluster.node(*slot)).collect();
         let parts = [
             ("canary", 3, fragile),
@@ -40,11 +42,11 @@ impl Rings {
                 };
                 runtime
                     .block_on(SimulatedFleet::start(plan))
-                    .expect("an address")
+                    .expect("the agents should start")
             })
             .collect();
-        cluster.assign_to(1, "edge", "*", GOOD);
-        let body = json!({"files": [{"body": BAD}]});
+        cluster.assign_to(1, "edge", "*", GOOD_CONFIG);
+        let body = json!({"files": [{"body": BAD_CONFIG}]});
         cluster.change(1, Method::POST, "/configurations/edge/versions", &body);
         let rings = Self {
             cluster,
@@ -80,10 +82,10 @@ impl Rings {
         );
     }
 
-    fn newest_id(&self) -> String {
+    fn newest_rollout_id(&self) -> String {
         self.cluster.get(1, "/rollouts")["items"][0]["id"]
             .as_str()
-            .expect("an id")
+            .expect("the ID should be a string")
             .to_owned()
     }
 
@@ -92,12 +94,15 @@ impl Rings {
         let body = json!({
             "group": "edge",
             "configuration": {"name": "edge", "version": 2},
-            "replaces": self.newest_id(),
+            "replaces": self.newest_rollout_id(),
             "stages": [{"selector": "ring=canary", "soak_seconds": soak_seconds}, {"percent": 100}],
         });
         let (status, rollout) = self.cluster.change(1, Method::POST, "/rollouts", &body);
         assert_eq!(status, 201, "{rollout}");
-        format!("/rollouts/{}", rollout["id"].as_str().expect("an id"))
+        format!(
+            "/rollouts/{}",
+            rollout["id"].as_str().expect("the ID should be a string")
+        )
     }
 
     /// Waits for the rollback, and checks that only canaries have ever received the version.
@@ -162,10 +167,14 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
     let soon = soon
         .format(&time::format_description::well_known::Rfc3339)
-        .expect("a time");
+        .expect("the time should be valid");
     let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
-    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("a file");
-    let (file, first) = (file.to_str().expect("a path"), rings.newest_id());
+    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}"))
+        .expect("the plan should be written");
+    let (file, first) = (
+        file.to_str().expect("the path should be UTF-8"),
+        rings.newest_rollout_id(),
+    );
     let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
     let start = [
         "start",
@@ -186,10 +195,13 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
         |rollout| rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25,
     );
     let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]]
-        .map(|time| time.as_str().expect("a time"));
+        .map(|time| time.as_str().expect("the time should be valid"));
     assert!(start <= opened, "{rollout:#}");
     let agents = rings.cluster.get(1, "/agents?limit=100");
-    let agents = agents["items"].as_array().expect("a list").iter();
+    let agents = agents["items"]
+        .as_array()
+        .expect("`items` should be an array")
+        .iter();
     let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
     let mut reached: Vec<_> = reached
         .filter_map(|agent| agent["instance_uid"].as_str())
@@ -214,7 +226,8 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
 mod nightly {
     use super::*;
 
-    /// Unhealthy agents count after 30 s, so the faults fall between the offers and the decision.
+    /// Unhealthy agents count as failed only after 30 s, so the faults occur between the offers and the decision to
+    /// roll back.
     #[test]
     fn a_stage_contains_a_version_while_the_leader_is_killed_and_a_node_is_cut_off() {
         let mut rings = Rings::new(

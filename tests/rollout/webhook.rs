@@ -1,4 +1,5 @@
-//! The webhook for quarantines, with a receiver that fails the first request.
+//! Tests the webhook that is called when a failing version is quarantined. The receiver fails the first request, so the
+//! node must retry.
 
 use ampora::simulate::Profile;
 use axum::{Json, Router, routing::post};
@@ -6,7 +7,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::fleet::{BAD, Fleet, TIMEOUT};
+use super::fleet::{BAD_CONFIG, Fleet, TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quarantine_is_posted_again_after_a_failure() {
@@ -17,27 +18,27 @@ async fn a_quarantine_is_posted_again_after_a_failure() {
         status.await.unwrap_or(StatusCode::OK)
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let key = format!(
+    let setting = format!(
         "rollout.webhook_url=http://{}/hook",
         listener.local_addr().unwrap()
     );
     tokio::spawn(axum::serve(listener, Router::new().route("/hook", post(receive))).into_future());
 
-    let fleet = Fleet::settled(20, Profile::Refusing, &["--set", &key]).await;
-    fleet.version(BAD).await;
+    let fleet = Fleet::start_configured(20, Profile::Refusing, &["--set", &setting]).await;
+    fleet.create_version(BAD_CONFIG).await;
     fleet
-        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
         .await;
-    let mut next = async || {
+    let mut next_request = async || {
         tokio::time::timeout(TIMEOUT, requests.recv())
             .await
             .unwrap()
             .unwrap()
     };
-    let (first, respond) = next().await;
+    let (first, respond) = next_request().await;
     // Sending fails if the request has timed out, which is a failure too.
     let _ = respond.send(StatusCode::BAD_GATEWAY);
-    assert_eq!(next().await.0, first);
+    assert_eq!(next_request().await.0, first);
     assert_eq!(first["type"], "version.quarantined");
     assert_eq!(first["configuration"], "edge");
     assert_eq!(first["version"], 2);

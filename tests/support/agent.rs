@@ -34,11 +34,11 @@ const SHORT_READ_TIMEOUT: Duration = Duration::from_millis(20);
 enum Link {
     None,
     /// Plain HTTP. Each poll may use another connection.
-    Polls(Box<Polls>),
+    Polling(Box<Polling>),
     Socket(Box<WebSocket<TcpStream>>),
 }
 
-struct Polls {
+struct Polling {
     url: String,
     client: reqwest::Client,
     runtime: Runtime,
@@ -55,17 +55,17 @@ pub(crate) struct Agent {
     pub(crate) offers: Vec<AgentRemoteConfig>,
     /// How often it was asked for its full state.
     pub(crate) full_states: usize,
-    /// Whether it has reported its full state since the last offer. A configuration that it does not run yet is then
-    /// offered again.
-    reported_again: bool,
+    /// Whether the agent has resent its full state since the last offer. The server then repeats an offer that is not
+    /// applied yet, and the repetition is not added to `offers`.
+    resent_full_state: bool,
     /// How often it received another instance UID.
     pub(crate) renamed: usize,
-    /// How often it was told to restart.
+    /// How many restart commands it received.
     pub(crate) restarts: usize,
     /// How often it had to repeat a message.
     pub(crate) repeated: usize,
     /// The hash of the configuration that it reports as running.
-    running: Bytes,
+    running_hash: Bytes,
 }
 
 impl Agent {
@@ -78,11 +78,11 @@ impl Agent {
             link: Link::None,
             offers: Vec::new(),
             full_states: 0,
-            reported_again: false,
+            resent_full_state: false,
             renamed: 0,
             restarts: 0,
             repeated: 0,
-            running: Bytes::new(),
+            running_hash: Bytes::new(),
         }
     }
 
@@ -103,14 +103,17 @@ impl Agent {
     /// Polls this address from now on.
     pub(crate) fn poll_at(&mut self, address: SocketAddr) {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        self.link = Link::Polls(Box::new(Polls {
+        self.link = Link::Polling(Box::new(Polling {
             url: format!("http://{address}/v1/opamp"),
             client: reqwest::Client::builder()
                 .no_proxy()
                 .timeout(TIMEOUT)
                 .build()
-                .expect("a client"),
-            runtime: { runtime }.enable_all().build().expect("a runtime"),
+                .expect("the client should build"),
+            runtime: { runtime }
+                .enable_all()
+                .build()
+                .expect("the runtime should start"),
         }));
     }
 
@@ -146,7 +149,7 @@ impl Agent {
     }
 
     fn with_full_state(&self, message: AgentToServer) -> AgentToServer {
-        let status = if self.running.is_empty() {
+        let status = if self.running_hash.is_empty() {
             RemoteConfigStatuses::Unset
         } else {
             RemoteConfigStatuses::Applied
@@ -157,7 +160,7 @@ impl Agent {
                 healthy: true,
                 ..ComponentHealth::default()
             }),
-            effective_config: Some(effective(&self.running)),
+            effective_config: Some(effective_config(&self.running_hash)),
             remote_config_status: Some(self.status(status)),
             ..message
         }
@@ -172,7 +175,7 @@ impl Agent {
 
     fn status(&self, status: RemoteConfigStatuses) -> RemoteConfigStatus {
         RemoteConfigStatus {
-            last_remote_config_hash: self.running.clone(),
+            last_remote_config_hash: self.running_hash.clone(),
             status: status.into(),
             error_message: String::new(),
         }
@@ -197,33 +200,36 @@ impl Agent {
 
     /// Reports that the last offered configuration was applied.
     pub(crate) fn apply(&mut self) {
-        let offer = self.offers.last().expect("an offer");
-        self.running = offer.config_hash.clone();
-        self.reported_again = false;
+        let offer = self
+            .offers
+            .last()
+            .expect("the agent should have received an offer");
+        self.running_hash = offer.config_hash.clone();
+        self.resent_full_state = false;
         let message = self.message();
         let full = AgentToServer {
             remote_config_status: Some(self.status(RemoteConfigStatuses::Applied)),
-            effective_config: Some(effective(&self.running)),
+            effective_config: Some(effective_config(&self.running_hash)),
             ..message
         };
         self.request(&full);
     }
 
     /// Waits until the agent has received exactly this number of offers.
-    pub(crate) fn wait_for_offers(&mut self, times: usize) {
+    pub(crate) fn wait_for_offers(&mut self, count: usize) {
         eventually("an offer", TIMEOUT, || {
-            if matches!(self.link, Link::Polls(_)) {
+            if matches!(self.link, Link::Polling(_)) {
                 self.send_heartbeat();
             } else {
                 self.listen();
             }
-            (self.offers.len() >= times).then_some(())
+            (self.offers.len() >= count).then_some(())
         });
         let hashes = self.offers.iter();
         let hashes: Vec<_> = hashes
             .map(|offer| hex::encode(&offer.config_hash))
             .collect();
-        assert_eq!(hashes.len(), times, "{}: {hashes:?}", self.label);
+        assert_eq!(hashes.len(), count, "{}: {hashes:?}", self.label);
     }
 
     /// Waits until the last offer has this hash.
@@ -239,7 +245,7 @@ impl Agent {
     pub(crate) fn request(&mut self, message: &AgentToServer) {
         let responses = match &mut self.link {
             Link::None => panic!("the agent is not connected"),
-            Link::Polls(polls) => {
+            Link::Polling(polls) => {
                 let body = message.encode_to_vec();
                 let (response, repeated) = polls.request(&body);
                 self.repeated += repeated;
@@ -249,8 +255,8 @@ impl Agent {
                 let framed = [vec![0], message.encode_to_vec()].concat();
                 socket
                     .send(Message::binary(framed))
-                    .expect("an open socket");
-                vec![read(socket).expect("an answer")]
+                    .expect("the socket should be open");
+                vec![read(socket).expect("the server should respond")]
             }
         };
         for response in responses {
@@ -265,7 +271,7 @@ impl Agent {
         };
         let set_timeout = |socket: &WebSocket<TcpStream>, time| {
             let set = socket.get_ref().set_read_timeout(Some(time));
-            set.expect("a timeout");
+            set.expect("the read timeout should be set");
         };
         set_timeout(socket, SHORT_READ_TIMEOUT);
         let mut arrived = Vec::new();
@@ -282,7 +288,8 @@ impl Agent {
         let is_for_this_agent = message.instance_uid == self.uid.as_bytes()[..];
         assert_eq!(message.error_response, None);
         if let Some(identification) = &message.agent_identification {
-            let new_uid = Uuid::from_slice(&identification.new_instance_uid).expect("a uid");
+            let new_uid = Uuid::from_slice(&identification.new_instance_uid)
+                .expect("the new UID should have 16 bytes");
             assert_ne!(new_uid, self.uid);
             self.uid = new_uid;
             self.renamed += 1;
@@ -299,18 +306,18 @@ impl Agent {
         if let Some(offer) = message.remote_config {
             let last = self.offers.last();
             let is_same = last.is_some_and(|last| last.config_hash == offer.config_hash);
-            if !(is_same && std::mem::take(&mut self.reported_again)) {
+            if !(is_same && std::mem::take(&mut self.resent_full_state)) {
                 self.offers.push(offer);
             }
         }
         if wants_full_state {
-            self.reported_again = true;
+            self.resent_full_state = true;
             self.hello();
         }
     }
 }
 
-impl Polls {
+impl Polling {
     /// Polls until there is a response. Like real agents, it repeats a rejected message unchanged.
     fn request(&self, body: &[u8]) -> (ServerToAgent, usize) {
         let mut tries = 0;
@@ -332,7 +339,7 @@ impl Polls {
                 response.bytes().await.ok()
             })
         });
-        let response = ServerToAgent::decode(response).expect("a message of the server");
+        let response = ServerToAgent::decode(response).expect("the message should be decodable");
         (response, tries - 1)
     }
 }
@@ -342,7 +349,9 @@ fn read(socket: &mut WebSocket<TcpStream>) -> Option<ServerToAgent> {
     loop {
         match socket.read() {
             Ok(Message::Binary(bytes)) => {
-                return Some(ServerToAgent::decode(&bytes[1..]).expect("a message of the server"));
+                return Some(
+                    ServerToAgent::decode(&bytes[1..]).expect("the message should be decodable"),
+                );
             }
             Ok(Message::Close(frame)) => panic!("the node closed: {frame:?}"),
             Ok(_) => {}
@@ -366,9 +375,9 @@ fn attribute(key: &str, value: &str) -> KeyValue {
 }
 
 /// Returns the effective configuration. For simplicity, its text is the hash of the offer.
-fn effective(running: &Bytes) -> EffectiveConfig {
+fn effective_config(running_hash: &Bytes) -> EffectiveConfig {
     let file = AgentConfigFile {
-        body: hex::encode(running).into_bytes().into(),
+        body: hex::encode(running_hash).into_bytes().into(),
         content_type: "text/plain".to_owned(),
         ..AgentConfigFile::default()
     };

@@ -9,7 +9,10 @@ use crate::support::free_port;
 use crate::support::proxy::{self, Proxy};
 
 fn port_of(address: &str) -> &str {
-    address.rsplit(':').next().expect("a port")
+    address
+        .rsplit(':')
+        .next()
+        .expect("the address should have a port")
 }
 
 /// Pairs each address in the shipped configurations with the real address that replaces it.
@@ -24,7 +27,7 @@ fn replacements(cluster: &Cluster) -> Vec<(String, String)> {
     replacements
 }
 
-fn borrowed(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
+fn as_str_pairs(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
     let pairs = replacements.iter();
     pairs
         .map(|(shipped, replacement)| (shipped.as_str(), replacement.as_str()))
@@ -55,7 +58,7 @@ pub(crate) fn nginx(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         replacements.push((shipped.to_owned(), replacement.to_owned()));
     }
     let name = "nginx-cluster.conf";
-    proxy::write(dir, name, &borrowed(&replacements));
+    proxy::write(dir, name, &as_str_pairs(&replacements));
     let file = dir.join(name).display().to_string();
     let args = ["-p", ".", "-c", &file, "-g", "daemon off;"];
     let running = proxy::run(dir, "nginx", &args, &[port]);
@@ -85,7 +88,7 @@ pub(crate) fn haproxy(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     let is_admin = |(shipped, _): &(String, String)| shipped.ends_with(":4321");
     replacements.extend(self::replacements(cluster).into_iter().filter(is_admin));
     let name = "haproxy-cluster.cfg";
-    proxy::write(dir, name, &borrowed(&replacements));
+    proxy::write(dir, name, &as_str_pairs(&replacements));
     let file = dir.join(name).display().to_string();
     let args = ["-db", "-f", &file];
     let running = proxy::run(dir, "haproxy", &args, &[agents, operators]);

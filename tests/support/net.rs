@@ -1,4 +1,4 @@
-//! The network between the nodes of a cluster on one machine.
+//! Simulates network failures between the nodes of a cluster that runs on one machine.
 //!
 //! Every connection between nodes goes through a relay.
 //!
@@ -26,14 +26,14 @@ type Direction = (u64, u64);
 
 /// The current interruptions.
 #[derive(Default)]
-struct Cuts {
+struct Interruptions {
     /// Directions in which no data is delivered.
     directions: BTreeSet<Direction>,
     /// Connections that are blocked in both directions, as (dialer, peer).
     connections: BTreeSet<Direction>,
 }
 
-impl Cuts {
+impl Interruptions {
     fn blocks(&self, direction: Direction, connection: Direction) -> bool {
         self.directions.contains(&direction) || self.connections.contains(&connection)
     }
@@ -48,7 +48,7 @@ const OWNER_LOOKUP_ATTEMPTS: usize = 20;
 /// Relays in front of the peer listeners of some nodes.
 pub(crate) struct Net {
     routes: Arc<BTreeMap<u64, RelayRoute>>,
-    cuts: watch::Sender<Cuts>,
+    interruptions: watch::Sender<Interruptions>,
     // must be dropped last, because it runs the relays
     _runtime: Runtime,
 }
@@ -67,28 +67,33 @@ impl Net {
             .worker_threads(1)
             .enable_all()
             .build()
-            .expect("a runtime");
+            .expect("the runtime should start");
         let mut listeners = Vec::new();
         let mut routes = BTreeMap::new();
         for node in nodes {
-            let relay = TcpListener::bind("127.0.0.1:0").expect("an address");
+            let relay = TcpListener::bind("127.0.0.1:0").expect("the address should be usable");
             let route = RelayRoute {
                 real: format!("127.0.0.{node}:{}", free_port())
                     .parse()
-                    .expect("an address"),
-                advertised: relay.local_addr().expect("an address"),
+                    .expect("the address should be usable"),
+                advertised: relay.local_addr().expect("the address should be usable"),
             };
             routes.insert(*node, route);
             listeners.push((*node, relay));
         }
         let routes = Arc::new(routes);
-        let (cuts, _) = watch::channel(Cuts::default());
+        let (interruptions, _) = watch::channel(Interruptions::default());
         for (node, listener) in listeners {
-            runtime.spawn(relay(node, listener, routes.clone(), cuts.subscribe()));
+            runtime.spawn(relay(
+                node,
+                listener,
+                routes.clone(),
+                interruptions.subscribe(),
+            ));
         }
         Self {
             routes,
-            cuts,
+            interruptions,
             _runtime: runtime,
         }
     }
@@ -104,24 +109,28 @@ impl Net {
 
     /// Interrupts all connections from and to a node.
     pub(crate) fn isolate(&self, node: u64) {
-        self.cuts.send_modify(|cuts| {
+        self.interruptions.send_modify(|interruptions| {
             for other in self.routes.keys().filter(|other| **other != node) {
-                cuts.directions.extend([(node, *other), (*other, node)]);
+                interruptions
+                    .directions
+                    .extend([(node, *other), (*other, node)]);
             }
         });
     }
 
     /// Interrupts the connections that a node opens. Other nodes can still connect to it.
     pub(crate) fn block_outbound(&self, node: u64) {
-        self.cuts.send_modify(|cuts| {
+        self.interruptions.send_modify(|interruptions| {
             let others = self.routes.keys().filter(|other| **other != node);
-            cuts.connections.extend(others.map(|other| (node, *other)));
+            interruptions
+                .connections
+                .extend(others.map(|other| (node, *other)));
         });
     }
 
     /// Ends all interruptions.
     pub(crate) fn heal(&self) {
-        self.cuts.send_replace(Cuts::default());
+        self.interruptions.send_replace(Interruptions::default());
     }
 }
 
@@ -129,17 +138,17 @@ async fn relay(
     node: u64,
     listener: TcpListener,
     routes: Arc<BTreeMap<u64, RelayRoute>>,
-    cuts: watch::Receiver<Cuts>,
+    interruptions: watch::Receiver<Interruptions>,
 ) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
         let (inbound, dialer) = listener.accept().await?;
-        let (routes, cuts) = (routes.clone(), cuts.clone());
+        let (routes, interruptions) = (routes.clone(), interruptions.clone());
         Handle::current().spawn(async move {
             let all_routes = routes.clone();
-            let ends = [dialer, routes[&node].advertised];
-            let found = tokio::task::spawn_blocking(move || find_owner(ends, &all_routes));
+            let endpoints = [dialer, routes[&node].advertised];
+            let found = tokio::task::spawn_blocking(move || find_owner(endpoints, &all_routes));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
             let Ok(outbound) = TcpStream::connect(routes[&node].real).await else {
@@ -148,9 +157,15 @@ async fn relay(
             let (in_read, in_write) = inbound.into_split();
             let (out_read, out_write) = outbound.into_split();
             let connection = (from, node);
-            let back = forward((node, from), connection, cuts.clone(), out_read, in_write);
-            Handle::current().spawn(back);
-            forward(connection, connection, cuts, in_read, out_write).await;
+            let reverse = forward(
+                (node, from),
+                connection,
+                interruptions.clone(),
+                out_read,
+                in_write,
+            );
+            Handle::current().spawn(reverse);
+            forward(connection, connection, interruptions, in_read, out_write).await;
         });
     }
 }
@@ -159,15 +174,15 @@ async fn relay(
 async fn forward(
     direction: Direction,
     connection: Direction,
-    mut cuts: watch::Receiver<Cuts>,
+    mut interruptions: watch::Receiver<Interruptions>,
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
 ) {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let read = from.read(&mut buffer).await.unwrap_or(0);
-        if cuts
-            .wait_for(|cuts| !cuts.blocks(direction, connection))
+        if interruptions
+            .wait_for(|interruptions| !interruptions.blocks(direction, connection))
             .await
             .is_err()
         {
@@ -182,9 +197,9 @@ async fn forward(
 
 /// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
 /// closed.
-fn find_owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
+fn find_owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
     for _ in 0..OWNER_LOOKUP_ATTEMPTS {
-        if let Some(node) = owner(ends, routes) {
+        if let Some(node) = owner(endpoints, routes) {
             return Some(node);
         }
         thread::park_timeout(Duration::from_millis(20));
@@ -193,8 +208,8 @@ fn find_owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Opti
 }
 
 /// Returns the node whose process has opened the connection with this source and destination.
-fn owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
-    let inode = inode(ends)?;
+fn owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
+    let inode = inode(endpoints)?;
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir("/proc").ok()?.flatten();
     for process in processes.map(|entry| entry.path()) {
@@ -216,8 +231,8 @@ fn owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u6
 }
 
 /// Returns the inode of the open socket with this source and destination. The source alone is not unique.
-fn inode(ends: [SocketAddr; 2]) -> Option<String> {
-    let [SocketAddr::V4(source), SocketAddr::V4(destination)] = ends else {
+fn inode(endpoints: [SocketAddr; 2]) -> Option<String> {
+    let [SocketAddr::V4(source), SocketAddr::V4(destination)] = endpoints else {
         return None;
     };
     let wanted = [source, destination].map(|address| {

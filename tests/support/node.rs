@@ -20,9 +20,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// Time limit for the start of a node: a debug build that may have to replay a log on a busy machine.
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a shutdown: the default of `node.drain_seconds` and a margin.
-const STOP_WITHIN: Duration = Duration::from_secs(45);
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -52,7 +52,7 @@ pub(crate) struct Node {
 
 /// Starts a node in a new directory. `args` are appended to `ampora serve` and override the default ports.
 pub(crate) fn start(args: &[&str]) -> Node {
-    let temp_dir = tempfile::tempdir().expect("a directory");
+    let temp_dir = tempfile::tempdir().expect("the directory should be created");
     let home = temp_dir.path().to_owned();
     launch(home, Some(temp_dir), args)
 }
@@ -94,7 +94,7 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
     let log = || {
         let log = home.join("serve.log");
         let opened = File::options().create(true).append(true).open(log);
-        opened.expect("a log")
+        opened.expect("the log file should open")
     };
     let child = ampora(&home)
         .args(["serve", "--data-dir", "data"])
@@ -104,7 +104,7 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
         .stdout(log())
         .stderr(log())
         .spawn()
-        .expect("the binary starts");
+        .expect("the binary should start");
     let mut node = Node {
         child,
         home,
@@ -113,18 +113,26 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
         opamp_addr: SocketAddr::from(([127, 0, 0, 1], 0)),
         token: String::new(),
     };
-    let running = eventually("node.json of the new process", START_WITHIN, || {
-        if let Some(status) = node.child.try_wait().expect("a child") {
+    let node_info = eventually("node.json of the new process", START_TIMEOUT, || {
+        if let Some(status) = node.child.try_wait().expect("waiting should succeed") {
             panic!("the node ended with {status}:\n{}", node.log());
         }
-        node.running()
+        node.node_info()
     });
-    let address = |name: &str| running[name].as_str().expect("an address").to_owned();
-    let has_tls = running["admin_certificate"].is_string();
+    let address = |name: &str| {
+        node_info[name]
+            .as_str()
+            .expect("the address should be valid")
+            .to_owned()
+    };
+    let has_tls = node_info["admin_certificate"].is_string();
     let scheme = if has_tls { "https" } else { "http" };
     node.admin_url = format!("{scheme}://{}", address("admin_address"));
-    node.opamp_addr = address("opamp_address").parse().expect("an address");
-    let token = fs::read_to_string(node.data_dir().join("admin.token")).expect("a token");
+    node.opamp_addr = address("opamp_address")
+        .parse()
+        .expect("the address should be valid");
+    let token = fs::read_to_string(node.data_dir().join("admin.token"))
+        .expect("the token should be readable");
     token.trim_end().clone_into(&mut node.token);
     node
 }
@@ -152,14 +160,14 @@ impl Node {
 
     /// Sends a signal to the process.
     pub(crate) fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.pid()).expect("a process id");
-        kill(Pid::from_raw(pid), signal).expect("a process that takes signals");
+        let pid = i32::try_from(self.pid()).expect("the PID should fit in an `i32`");
+        kill(Pid::from_raw(pid), signal).expect("the signal should be sent");
     }
 
     /// Waits until the process has ended by itself.
     pub(crate) fn ended(&mut self) -> ExitStatus {
-        eventually("the end of the node", STOP_WITHIN, || {
-            self.child.try_wait().expect("a child")
+        eventually("the end of the node", STOP_TIMEOUT, || {
+            self.child.try_wait().expect("waiting should succeed")
         })
     }
 
@@ -171,15 +179,15 @@ impl Node {
 
     /// Kills the process without a shutdown.
     pub(crate) fn kill(mut self) {
-        self.child.kill().expect("a process that can be killed");
-        self.child.wait().expect("a child");
+        self.child.kill().expect("the process should be killed");
+        self.child.wait().expect("waiting should succeed");
     }
 
     /// Returns the content of `node.json` if this process has written it.
-    fn running(&self) -> Option<Value> {
+    fn node_info(&self) -> Option<Value> {
         let bytes = fs::read(self.data_dir().join("node.json")).ok()?;
-        let running: Value = serde_json::from_slice(&bytes).ok()?;
-        (running["pid"] == self.child.id()).then_some(running)
+        let node_info: Value = serde_json::from_slice(&bytes).ok()?;
+        (node_info["pid"] == self.child.id()).then_some(node_info)
     }
 }
 
@@ -196,7 +204,7 @@ impl Drop for Node {
 
 #[test]
 fn a_node_can_be_started_stopped_and_killed() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("the directory should be created");
     let first = start_in(home.path(), &[]);
     let token = first.token.clone();
     assert!(first.stop().success());
@@ -209,6 +217,6 @@ fn a_node_can_be_started_stopped_and_killed() {
         .ampora()
         .args(["status", "--url", &third.admin_url])
         .output();
-    assert!(ready.expect("the binary runs").status.success());
+    assert!(ready.expect("the binary should run").status.success());
     drop(start(&[]));
 }

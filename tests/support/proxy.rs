@@ -1,4 +1,4 @@
-//! Runs common proxies with their shipped configurations.
+//! Runs nginx and `HAProxy` with the configurations that are shipped in `deploy/proxy`.
 
 use std::fs;
 use std::net::TcpStream;
@@ -13,14 +13,15 @@ use nix::unistd::Pid;
 use crate::support::eventually;
 
 /// Time limit for the start of a proxy on a busy machine.
-const START_WITHIN: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running proxy. Dropping it kills its process group.
 pub(crate) struct Proxy(Child);
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let group = Pid::from_raw(i32::try_from(self.0.id()).expect("a process id"));
+        let group =
+            Pid::from_raw(i32::try_from(self.0.id()).expect("the PID should fit in an `i32`"));
         // the process may have ended by itself
         let _ = killpg(group, Signal::SIGKILL);
         drop(self.0.wait());
@@ -30,7 +31,9 @@ impl Drop for Proxy {
 /// Installs missing proxies.
 pub(crate) fn install() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/listeners/proxies.sh");
-    let output = Command::new(script).output().expect("the script runs");
+    let output = Command::new(script)
+        .output()
+        .expect("the script should run");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -40,31 +43,31 @@ pub(crate) fn write(dir: &Path, name: &str, replacements: &[(&str, &str)]) {
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("deploy/proxy")
         .join(name);
-    let mut text = fs::read_to_string(shipped).expect("a shipped configuration");
+    let mut text = fs::read_to_string(shipped).expect("the shipped file should be readable");
     for (shipped, replacement) in replacements {
         assert!(text.contains(shipped), "{name} has no {shipped}");
         text = text.replace(shipped, replacement);
     }
-    fs::write(dir.join(name), text).expect("the write succeeds");
+    fs::write(dir.join(name), text).expect("the file should be written");
 }
 
 /// Starts a proxy in a directory and waits until it accepts connections.
 pub(crate) fn run(dir: &Path, program: &str, args: &[&str], ports: &[u16]) -> Proxy {
-    let log = fs::File::create(dir.join("proxy.log")).expect("a log");
+    let log = fs::File::create(dir.join("proxy.log")).expect("the log file should open");
     let child = Command::new(program)
         .args(args)
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
         .current_dir(dir)
         .stdin(Stdio::null())
-        .stdout(log.try_clone().expect("a log"))
+        .stdout(log.try_clone().expect("the log file should open"))
         .stderr(log)
         .process_group(0)
         .spawn()
-        .expect("the proxy starts");
+        .expect("the proxy should start");
     let mut proxy = Proxy(child);
     for port in ports {
-        eventually("the proxy accepts connections", START_WITHIN, || {
-            if let Some(status) = proxy.0.try_wait().expect("a child") {
+        eventually("the proxy accepts connections", START_TIMEOUT, || {
+            if let Some(status) = proxy.0.try_wait().expect("waiting should succeed") {
                 let printed = fs::read_to_string(dir.join("proxy.log")).unwrap_or_default();
                 panic!("{program} ended with {status}: {printed}");
             }

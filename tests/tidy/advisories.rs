@@ -10,7 +10,7 @@ fn check(fetch: u8, check: u8) -> (bool, String) {
         .arg("deny")
         .env("BASH_FUNC_deny%%", deny)
         .output()
-        .expect("the script runs");
+        .expect("the script should run");
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed).into_owned();
     (output.status.success(), printed)

@@ -4,22 +4,22 @@
 use super::tree::Tree;
 
 /// The file that declares the names of metrics.
-const NAMES: &str = "src/telemetry/names.rs";
+const NAMES_FILE: &str = "src/telemetry/names.rs";
 
 /// The directories of the rules and of the dashboard.
-const QUERIES: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
+const QUERY_DIRS: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
 
 /// Returns the words in rules and dashboards that look like a metric of Ampora but are not declared.
 ///
 /// Recorded series are not reported, because their names contain colons.
 pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
-    let named = |path: &str| tree.files.iter().find(|file| file.path == path);
-    let names = named(NAMES).and_then(|file| file.text.as_deref());
+    let file_at = |path: &str| tree.files.iter().find(|file| file.path == path);
+    let names = file_at(NAMES_FILE).and_then(|file| file.text.as_deref());
     let Some(names) = names else {
         return Vec::new();
     };
     let rules = tree.files.iter();
-    let rules = rules.filter(|file| QUERIES.iter().any(|dir| file.path.starts_with(dir)));
+    let rules = rules.filter(|file| QUERY_DIRS.iter().any(|dir| file.path.starts_with(dir)));
     rules
         .flat_map(|file| {
             let words = file.text.as_deref().unwrap_or_default();
@@ -37,7 +37,7 @@ pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
 #[test]
 fn an_alert_on_an_unknown_metric_is_found() {
     let tree = Tree::of(&[
-        (NAMES, "const A: &str = \"ampora_agents\";"),
+        (NAMES_FILE, "const A: &str = \"ampora_agents\";"),
         (
             "deploy/prometheus/a.yml",
             "expr: max(ampora_agents) > ampora_agent",

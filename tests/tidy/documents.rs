@@ -47,14 +47,14 @@ pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
 
 fn is_dated(name: &str) -> bool {
     let (date, slug) = name.split_at_checked(11).unwrap_or((name, ""));
-    let fits = |(at, c): (usize, char)| match at {
+    let is_date_char = |(at, c): (usize, char)| match at {
         4 | 7 | 10 => c == '-',
         _ => c.is_ascii_digit(),
     };
     let is_slug = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let slug = slug.strip_suffix(".md").unwrap_or_default();
     date.len() == 11
-        && date.chars().enumerate().all(fits)
+        && date.chars().enumerate().all(is_date_char)
         && !slug.is_empty()
         && slug.chars().all(is_slug)
 }
@@ -64,22 +64,22 @@ pub(crate) fn malformed_changelog(tree: &Tree) -> Vec<String> {
         return vec!["CHANGELOG.md is missing".to_owned()];
     };
     let mut found = Vec::new();
-    let mut last = None;
+    let mut last_part = None;
     for (index, line) in text.lines().enumerate() {
-        let place = format!("{path}:{}", index + 1);
+        let location = format!("{path}:{}", index + 1);
         if line.starts_with("## ") {
-            last = None;
+            last_part = None;
         } else if line.starts_with("### ") {
             let part = CHANGELOG_PARTS.iter().position(|part| *part == line);
-            if part.is_none() || part <= last {
+            if part.is_none() || part <= last_part {
                 found.push(format!(
-                    "{place}: `{line}` is not one of {CHANGELOG_PARTS:?} in this order"
+                    "{location}: `{line}` is not one of {CHANGELOG_PARTS:?} in this order"
                 ));
             }
-            last = part;
-        } else if line.starts_with("- ") && last.is_none() {
+            last_part = part;
+        } else if line.starts_with("- ") && last_part.is_none() {
             found.push(format!(
-                "{place}: an entry belongs to none of {CHANGELOG_PARTS:?}"
+                "{location}: an entry belongs to none of {CHANGELOG_PARTS:?}"
             ));
         }
     }

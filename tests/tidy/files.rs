@@ -1,4 +1,4 @@
-//! Checks how files start, how large they are, and how they are named.
+//! Checks that source files start with a description, and that files are neither too large nor vaguely named.
 
 use super::tree::Tree;
 

@@ -8,7 +8,7 @@ use super::{
     tree::Tree,
 };
 
-/// Names, and the files that may use them.
+/// A rule that restricts which files may use certain paths or keywords.
 struct Rule {
     names: &'static [&'static str],
     /// Path prefixes to which the rule applies.
@@ -130,11 +130,12 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
         let code = code_of(text);
-        let is_tests = path.ends_with("tests.rs") || path.contains("/tests/");
+        let is_test_file = path.ends_with("tests.rs") || path.contains("/tests/");
         for rule in RULES {
-            let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-            let applies = rule.applies_to_tests || !is_tests;
-            if !applies || !starts(rule.within) || starts(rule.allowed) {
+            let is_under =
+                |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+            let applies = rule.applies_to_tests || !is_test_file;
+            if !applies || !is_under(rule.within) || is_under(rule.allowed) {
                 continue;
             }
             let scanned = if rule.applies_to_tests {

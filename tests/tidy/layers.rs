@@ -1,7 +1,7 @@
 //! Checks that the modules of `src/` import in one direction.
 //!
 //! The order is that of the table in `docs/architecture.md`, so the document cannot differ from the code. A module may
-//! import only from the modules above it, in its unit tests as well.
+//! import only from the modules that the table lists above it. This also applies to its unit tests.
 
 use super::{code::code_of, tree::Tree};
 
@@ -12,23 +12,26 @@ pub(crate) fn violations(tree: &Tree) -> Vec<String> {
     let rank = |module: &str| order.iter().position(|listed| *listed == module);
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
-        let Some(below) = path.strip_prefix("src/") else {
+        let Some(relative_path) = path.strip_prefix("src/") else {
             continue;
         };
-        let module = first_name(below);
+        let module = first_name(relative_path);
         if ["lib", "main"].contains(&module) {
             continue;
         }
-        let Some(own) = rank(module) else {
+        let Some(own_rank) = rank(module) else {
             found.push(format!("{path}: {DOCUMENT} does not list `{module}`"));
             continue;
         };
         let code = code_of(text);
-        let depth = below.trim_end_matches("/mod.rs").split('/').count();
+        let depth = relative_path.trim_end_matches("/mod.rs").split('/').count();
         for root in ["crate::", &"super::".repeat(depth)] {
             for (at, _) in code.match_indices(root) {
                 let imports = first_names(&code[at + root.len()..]);
-                for import in imports.into_iter().filter(|name| rank(name) > Some(own)) {
+                for import in imports
+                    .into_iter()
+                    .filter(|name| rank(name) > Some(own_rank))
+                {
                     let line = code[..=at].lines().count();
                     found.push(format!("{path}:{line}: `{module}` imports `{import}`"));
                 }

@@ -4,7 +4,7 @@
 use super::tree::Tree;
 
 /// Crates whose next version may change the format of stored data or of messages between nodes.
-const EXACT: [&str; 5] = [
+const PINNED_CRATES: [&str; 5] = [
     "bincode",
     "openraft",
     "openraft-rt",
@@ -83,7 +83,7 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
             }
             let is_shared = dependency.is_in_workspace_table
                 || dependency.requirement.contains("workspace = true");
-            if !is_shared && !is_workspace_of_its_own(path, text) {
+            if !is_shared && !is_separate_workspace(path, text) {
                 found.push(format!(
                     "{path}: {name} has a version of its own; versions belong in the root manifest"
                 ));
@@ -95,7 +95,7 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
 
 /// Returns whether a crate is a separate workspace. It cannot use the versions of the root manifest, and has a lock
 /// file of its own.
-fn is_workspace_of_its_own(path: &str, text: &str) -> bool {
+fn is_separate_workspace(path: &str, text: &str) -> bool {
     path != "Cargo.toml" && text.lines().any(|line| line.trim() == "[workspace]")
 }
 
@@ -104,9 +104,9 @@ pub(crate) fn mutants(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with("Cargo.toml")) {
         let lines = text.lines().map(str::trim).enumerate();
-        let named = lines.filter(|(_, line)| !line.starts_with('#') && line.contains("mutants"));
+        let mentions = lines.filter(|(_, line)| !line.starts_with('#') && line.contains("mutants"));
         found.extend(
-            named
+            mentions
                 .filter(|(_, line)| !line.starts_with("mutants = ["))
                 .map(|(at, line)| format!("{path}:{}: `{line}` enables mutants", at + 1)),
         );
@@ -123,7 +123,7 @@ pub(crate) fn inexact_versions(tree: &Tree) -> Vec<String> {
             .filter(|dependency| dependency.is_in_workspace_table);
         table.any(|dependency| dependency.name == name && dependency.requirement.contains("\"="))
     };
-    let loose = EXACT.into_iter().filter(|name| !is_exact(name));
+    let loose = PINNED_CRATES.into_iter().filter(|name| !is_exact(name));
     loose
         .map(|name| format!("{name} needs an exact version (`=`) in the root manifest"))
         .collect()

@@ -47,15 +47,17 @@ impl Tree {
 
     fn add(&mut self, root: &Path, directory: &Path, depth: usize) {
         assert!(depth < DEPTH_MAX, "{} is too deep", directory.display());
-        for entry in fs::read_dir(directory).expect("a readable directory") {
-            let path = entry.expect("a readable entry").path();
-            let kind = fs::symlink_metadata(&path).expect("readable metadata");
+        for entry in fs::read_dir(directory).expect("the directory should be readable") {
+            let path = entry.expect("the entry should be readable").path();
+            let kind = fs::symlink_metadata(&path).expect("the metadata should be readable");
             if kind.is_dir() {
                 if !is_skipped(&path) {
                     self.add(root, &path, depth + 1);
                 }
             } else if kind.is_file() && path.file_name().is_some_and(|name| name != ".git") {
-                let name = path.strip_prefix(root).expect("a path below the root");
+                let name = path
+                    .strip_prefix(root)
+                    .expect("the path should be below the root");
                 self.files.push(File {
                     path: name.to_string_lossy().replace('\\', "/"),
                     bytes: kind.len(),
@@ -82,10 +84,10 @@ impl Tree {
     }
 
     pub(crate) fn has(&self, path: &str) -> bool {
-        let below = format!("{path}/");
+        let dir_prefix = format!("{path}/");
         self.files
             .iter()
-            .any(|file| file.path == path || file.path.starts_with(&below))
+            .any(|file| file.path == path || file.path.starts_with(&dir_prefix))
     }
 }
 

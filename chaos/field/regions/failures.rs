@@ -1,4 +1,5 @@
-//! Failures between three regions: `eu` with three nodes, and `us` and `ap` with one. `us` sees the other two.
+//! Tests failures between three regions (independent clusters). `eu` has three nodes, and `us` and `ap` have one each.
+//! `us` can query the other two.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,10 +22,10 @@ const US: u64 = 1;
 pub(super) const AP: u64 = 2;
 pub(super) const EU: [u64; 3] = [3, 4, 5];
 /// The nodes that replace those of `eu`.
-pub(super) const EU_LATER: [u64; 3] = [6, 7, 8];
+pub(super) const EU_NEW: [u64; 3] = [6, 7, 8];
 /// The number of agents of each region.
 pub(super) const AGENTS: usize = 60;
-/// The time in which idle traffic is counted.
+/// How long idle traffic is measured.
 const IDLE: Duration = Duration::from_secs(30);
 
 /// The regions and their agents.
@@ -55,7 +56,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
     let before = lab::bytes_between_nodes()?;
     tokio::time::sleep(IDLE).await;
     let bytes = (lab::bytes_between_nodes()? - before) * 60 / IDLE.as_secs();
-    report.figure(
+    report.record(
         "idle traffic of one node with one region, both directions, with IP headers",
         &format!("{bytes} bytes a minute"),
     );
@@ -66,20 +67,20 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
     eu.until_three_voters().await?;
     let acceptance = eu.invite(&us, "rollouts").await?;
     us.invite(&eu, "read").await?;
-    let twice = ap
+    let second_use = ap
         .operator
         .request(AP, Method::POST, "/regions", Some(&acceptance))
         .await
         .body;
     report.require(
         "an invitation used twice",
-        &twice["detail"].to_string(),
+        &second_use["detail"].to_string(),
         "refused",
-        twice["code"] == "invitation_refused",
+        second_use["code"] == "invitation_refused",
     );
 
     let crowds = vec![
-        populate(&eu, &[EU, EU_LATER].concat()).await?,
+        populate(&eu, &[EU, EU_NEW].concat()).await?,
         populate(&us, &[US]).await?,
         populate(&ap, &[AP]).await?,
     ];
@@ -134,7 +135,7 @@ async fn populate(region: &Region, slots: &[u64]) -> anyhow::Result<Crowd> {
 }
 
 impl World<'_> {
-    /// Waits until `us` sees all agents with their configuration, and checks that no agent was disturbed.
+    /// Waits until `us` reports all agents with their configuration, and checks that no agent was disturbed.
     ///
     /// Only the agents of the region `stopped` may have reconnected, because their own nodes were stopped.
     pub(super) async fn check_agents(
@@ -142,10 +143,10 @@ impl World<'_> {
         after: &str,
         stopped: Option<&str>,
     ) -> anyhow::Result<()> {
-        let is_whole = |summary: &Value| {
+        let is_complete = |summary: &Value| {
             summary["agents"]["healthy"] == 3 * AGENTS && summary["config"]["current"] == 3 * AGENTS
         };
-        self.us.until("/summary?region=*", is_whole).await?;
+        self.us.until("/summary?region=*", is_complete).await?;
         let (mut lost, mut offers) = (0, 0);
         for crowd in &mut self.crowds {
             let now = crowd.fleet.summary();
@@ -165,7 +166,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Reads all agents through `us`, while one region cannot answer.
+    /// Lists all agents through `us` while the region `missing` cannot respond, and checks that the list names that
+    /// region as incomplete.
     async fn check_partial(&mut self, during: &str, missing: &str) {
         let began = Stopwatch::now();
         let list = self.us.get("/agents?region=*&limit=1000").await;
@@ -237,7 +239,10 @@ impl World<'_> {
             let body = json!({"region": "eu", "group": "all", "configuration": {"name": "edge"}, "stages": stages, "start_at": rfc3339(SystemClock.wall_ms() + 4_000), "max_affected": AGENTS});
             let started = self.us.change(Method::POST, "/rollouts", body).await?;
             lab::cut(&cut)?;
-            let path = format!("/rollouts/{}", started["id"].as_str().context("an id")?);
+            let path = format!(
+                "/rollouts/{}",
+                started["id"].as_str().context("the rollout has no ID")?
+            );
             ensure!(
                 self.eu.get(&path).await["ended_at"].is_null(),
                 "the rollout ended before the cut"
@@ -246,7 +251,7 @@ impl World<'_> {
             self.check_partial(&format!("right after a cut from {direction}"), "eu")
                 .await;
             self.us.wait_for_region_state("eu", "unreachable").await?;
-            self.report.figure(
+            self.report.record(
                 &format!("a cut from {direction} is shown after"),
                 &seconds(began.elapsed()),
             );
@@ -264,7 +269,7 @@ impl World<'_> {
             lab::heal()?;
             let took = self.us.wait_for_region_state("eu", "reachable").await?;
             self.report
-                .figure("the end of the cut is shown after", &seconds(took));
+                .record("the end of the cut is shown after", &seconds(took));
         }
         let eu = &mut self.crowds[0];
         let seen = eu.fleet.summary();
@@ -282,7 +287,7 @@ impl World<'_> {
         self.eu.nodes.clear();
         let took = self.us.wait_for_region_state("eu", "unreachable").await?;
         self.report
-            .figure("a killed region is shown after", &seconds(took));
+            .record("a killed region is shown after", &seconds(took));
         self.check_partial("without a killed region", "eu").await;
         for region in [&self.us, &self.ap] {
             upload(region, "meanwhile", "a: 1").await?;

@@ -1,4 +1,5 @@
-//! Tests of several clusters: their independence, and the cost of one view over them.
+//! Tests with several clusters, called *regions*: a failure of one region must not affect the others, and lists that
+//! merge all regions must be correct and fast.
 
 mod failures;
 mod paging;
@@ -28,7 +29,7 @@ struct Region {
 }
 
 impl Region {
-    /// Starts the first node, with the data below `home` if there is any.
+    /// Starts the first node, reusing the data below `home` if it exists.
     async fn start(home: &Path, name: &'static str, slot: u64) -> anyhow::Result<Self> {
         let node = Node::start(home, slot, None).await?;
         Ok(Self {
@@ -39,7 +40,7 @@ impl Region {
         })
     }
 
-    /// Returns the newest running node.
+    /// Returns the slot of the newest running node.
     fn slot(&self) -> u64 {
         self.nodes.keys().next_back().copied().unwrap_or_default()
     }
@@ -48,7 +49,7 @@ impl Region {
         self.operator.get(self.slot(), path).await.body
     }
 
-    /// Makes a change that must succeed. Repeats it while it certainly had no effect.
+    /// Makes a change that must succeed. Retries the request while the response status is 503.
     async fn change(&self, method: Method, path: &str, body: Value) -> anyhow::Result<Value> {
         let send = async || {
             let response = self
@@ -67,7 +68,7 @@ impl Region {
         Ok(response.body)
     }
 
-    /// Waits until an answer meets a condition. Returns how long that took.
+    /// Waits until the response to `GET path` satisfies `condition`. Returns how long that took.
     async fn until(
         &self,
         path: &str,
@@ -123,8 +124,8 @@ impl Region {
     }
 }
 
-fn items<'a>(answer: &'a Value, field: &str) -> &'a [Value] {
-    answer[field].as_array().map_or(&[], Vec::as_slice)
+fn items<'a>(response: &'a Value, field: &str) -> &'a [Value] {
+    response[field].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns the item of a list with this name, or null.

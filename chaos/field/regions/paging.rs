@@ -1,4 +1,5 @@
-//! Pages through five regions of one node each, and compares the first page with that of one cluster.
+//! Reads all pages of an agent list that merges five single-node clusters (regions), and compares the latency of the
+//! first page with the latency for a single cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,7 +16,7 @@ use crate::{Arguments, crowds};
 
 const NAMES: [&str; 5] = ["af", "ap", "eu", "sa", "us"];
 const AGENTS_PER_SOCKET: u16 = 50;
-/// The number of requests for a percentile.
+/// The number of requests from which a percentile is computed.
 const SAMPLES: usize = 100;
 
 /// Runs the measurement with a fifth of the agents in each region.
@@ -79,7 +80,7 @@ pub(crate) async fn merged_pages(
             p95(reader, &path).await?,
             p95(reader, &format!("{path}&region=*")).await?,
         );
-        report.figure(
+        report.record(
             &format!("p95 of the first 100 rows by {sort}"),
             &format!("{one:.1?} for one cluster, {five:.1?} for five"),
         );

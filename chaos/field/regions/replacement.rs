@@ -1,10 +1,11 @@
-//! Regions whose keys change: one node at a time, and all at once by a restore.
+//! Tests what happens when the node keys of a region (another cluster) change: one at a time as nodes are replaced, or
+//! all at once when a backup is restored.
 
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::failures::{AGENTS, AP, EU, EU_LATER, World};
+use super::failures::{AGENTS, AP, EU, EU_NEW, World};
 use super::{Region, items, named};
 use crate::lab;
 use crate::operator::Operator;
@@ -13,9 +14,9 @@ use crate::operator::Operator;
 pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
     let World { eu, us, .. } = world;
     let before = us.get("/regions").await;
-    for (id, (old, new)) in (1..).zip(EU.into_iter().zip(EU_LATER)) {
+    for (id, (old, new)) in (1..).zip(EU.into_iter().zip(EU_NEW)) {
         eu.join(new).await?;
-        // The admin token of a node ends with its membership.
+        // The admin token of a node becomes invalid when the node leaves the cluster.
         eu.operator = Operator::new(eu.nodes[&new].token()?)?;
         eu.wait_for_region_state("us", "reachable").await?;
         let address = json!(format!("{}:4322", lab::address(new)));
@@ -29,10 +30,14 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
             Value::Null,
         )
         .await?;
-        eu.nodes.remove(&old).context("a node")?.ended().await?;
+        eu.nodes
+            .remove(&old)
+            .context("no such node")?
+            .wait_for_exit()
+            .await?;
         eu.until_three_voters().await?;
     }
-    let addresses = json!(EU_LATER.map(|slot| format!("{}:4322", lab::address(slot))));
+    let addresses = json!(EU_NEW.map(|slot| format!("{}:4322", lab::address(slot))));
     us.until("/regions", |list| {
         named(list, "eu")["addresses"] == addresses
     })
@@ -83,14 +88,14 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     ap.nodes.clear();
     lab::run(&program, &["backup", "restore", &file, "--data-dir", &data])?;
     *ap = Region::start(&home, "ap", AP).await?;
-    // This opens the peer listener.
+    // Creating a join token opens the peer listener.
     ap.change(Method::POST, "/cluster/join-tokens", json!({}))
         .await?;
     us.until("/regions", |list| {
         named(list, "ap")["reason"].to_string().contains("restored")
     })
     .await?;
-    report.figure(
+    report.record(
         "a restored region is shown as",
         &named(&us.get("/regions").await, "ap")["reason"].to_string(),
     );
@@ -108,7 +113,7 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
             .values()
             .try_for_each(crate::node::Node::request_shutdown)?;
         for node in region.nodes.values_mut() {
-            node.ended().await?;
+            node.wait_for_exit().await?;
         }
     }
     for region in [&mut world.us, &mut world.ap] {
@@ -120,7 +125,7 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
             counts["total"] == 3 * AGENTS
         })
         .await?;
-    world.report.figure(
+    world.report.record(
         "after a restart before its region, the view is complete in",
         &crate::wait::seconds(took),
     );

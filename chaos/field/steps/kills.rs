@@ -19,14 +19,14 @@ const LEADER_KILLS: usize = 3;
 const RECONNECT: Duration = Duration::from_millis(1500);
 
 /// Kills a node that owns a third of the agents and is not the leader.
-pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn kill_follower(testbed: &mut Testbed) -> anyhow::Result<()> {
     let leader = testbed.leader().await?;
-    let victim = *testbed.others(leader).last().context("a follower")?;
-    let other = *testbed.others(victim).first().context("another node")?;
+    let victim = *testbed.others(leader).last().context("no follower")?;
+    let other = *testbed.others(victim).first().context("no other node")?;
     note(&format!("kill -9 of node {victim}; node {leader} leads"));
     let agent_count = testbed.agents();
     let owned = count_owned_by(testbed, other, victim).await?;
-    let moved = sample_agents_of(testbed, other, victim).await?;
+    let sampled_uids = sample_agents_of(testbed, other, victim).await?;
     let restarts = testbed.total(|crowd| crowd.restarts);
     testbed.take_peak_counts();
     testbed.kill(victim)?;
@@ -38,10 +38,12 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
         .await?;
     let took = began.elapsed();
     let mut ids = Vec::new();
-    for uid in &moved {
+    for uid in &sampled_uids {
         let response = dispatches::restart(&testbed.operator, other, uid).await;
         ensure!(response.is_success(), "{response:?}");
-        let id = response.body["id"].as_str().context("an id")?;
+        let id = response.body["id"]
+            .as_str()
+            .context("the dispatch has no ID")?;
         ids.push(id.to_owned());
     }
     until("finished restarts", WAIT_LIMIT, async || {
@@ -62,30 +64,30 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn count_owned_by(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<usize> {
+async fn count_owned_by(testbed: &Testbed, queried_slot: u64, owner: u64) -> anyhow::Result<usize> {
     let seen = testbed
         .operator
-        .cluster(queried)
+        .cluster(queried_slot)
         .await
-        .context("an answer")?;
+        .context("no response")?;
     let node = seen.nodes.iter().find(|node| node.id == owner);
-    Ok(node.context("a node")?.sessions)
+    Ok(node.context("the owner is not a member")?.sessions)
 }
 
 /// Returns some agents of a node.
 async fn sample_agents_of(
     testbed: &Testbed,
-    queried: u64,
+    queried_slot: u64,
     owner: u64,
 ) -> anyhow::Result<Vec<String>> {
     let page = testbed
         .operator
-        .get(queried, "/agents?limit=1000")
+        .get(queried_slot, "/agents?limit=1000")
         .await
         .body;
-    let items = page["items"].as_array().context("a page of agents")?;
-    let theirs = items.iter().filter(|item| item["owner_node"] == owner);
-    let uids = theirs.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
+    let items = page["items"].as_array().context("no agent list")?;
+    let owned_items = items.iter().filter(|item| item["owner_node"] == owner);
+    let uids = owned_items.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
     Ok(uids.take(RESTARTED_AGENTS).collect())
 }
 
@@ -99,7 +101,7 @@ fn require_none_disconnected(testbed: &mut Testbed, when: &str, disconnected: u6
 }
 
 /// Kills the leader several times.
-pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn kill_leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
     let (mut writes, mut owned) = (Vec::new(), Vec::new());
     testbed.take_peak_counts();
     for round in 0..LEADER_KILLS {

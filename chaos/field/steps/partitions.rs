@@ -8,12 +8,12 @@ use reqwest::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::crowds::{self, WITNESS, WITNESSES};
+use crate::crowds::{self, WITNESS_SELECTOR, WITNESSES};
 use crate::dispatches::{self, PacedRequests, percentile};
 use crate::lab::{self, Direction};
 use crate::operator::ApiResponse;
 use crate::report::note;
-use crate::steps::paces;
+use crate::steps::restart_load;
 use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds, until};
 
@@ -23,7 +23,7 @@ const PER_SECOND: u32 = 20;
 /// Duration of the test before the cut, so that some restarts are in progress at that moment.
 const BEFORE_CUT: Duration = Duration::from_secs(2);
 
-/// New agents that connect to the old leader after its lease has ended.
+/// New agents that connect to the old leader after its liveness lease has expired.
 const LATE_AGENTS: usize = 5;
 
 /// The log message of a node whose lease has ended.
@@ -35,38 +35,40 @@ const BETWEEN_WRITES: Duration = Duration::from_millis(100);
 /// How long the old leader is observed after its lease has ended.
 const OBSERVE_AFTER_LEASE_LOSS: Duration = Duration::from_secs(5);
 
-/// The directions that are cut.
+/// A partition of the leader, described by the directions that still work.
 #[derive(Clone, Copy)]
 struct Cut {
     name: &'static str,
-    sends: bool,
-    receives: bool,
+    can_send: bool,
+    can_receive: bool,
 }
 
 const CUTS: [Cut; 3] = [
     Cut {
         name: "leader isolated in both directions",
-        sends: false,
-        receives: false,
+        can_send: false,
+        can_receive: false,
     },
     Cut {
         name: "leader can only send",
-        sends: true,
-        receives: false,
+        can_send: true,
+        can_receive: false,
     },
     Cut {
         name: "leader can only receive",
-        sends: false,
-        receives: true,
+        can_send: false,
+        can_receive: true,
     },
 ];
 
 impl Cut {
     fn directions(self, leader: u64, others: &[u64]) -> Vec<Direction> {
-        let out = others.iter().map(|other| (leader, *other));
-        let back = others.iter().map(|other| (*other, leader));
-        let out = out.filter(|_| !self.sends);
-        out.chain(back.filter(|_| !self.receives)).collect()
+        let outgoing = others.iter().map(|other| (leader, *other));
+        let incoming = others.iter().map(|other| (*other, leader));
+        let outgoing = outgoing.filter(|_| !self.can_send);
+        outgoing
+            .chain(incoming.filter(|_| !self.can_receive))
+            .collect()
     }
 }
 
@@ -79,7 +81,7 @@ struct Counts {
 }
 
 /// Runs the test with each cut.
-pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn run_all(testbed: &mut Testbed) -> anyhow::Result<()> {
     for slot in testbed.slots() {
         let crowd = crowds::witnesses(slot, WITNESSES, slot).await?;
         testbed.witnesses.push((slot, crowd));
@@ -92,7 +94,7 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Assigns a configuration to the agents that know only one node.
+/// Assigns a configuration to the witnesses, the agents that connect to one node only.
 async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> {
     let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
     let body = json!({"files": files});
@@ -107,7 +109,7 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
     };
     let created = call_api(Method::POST, path, &body).await?;
     let body = json!({
-        "selector": WITNESS,
+        "selector": WITNESS_SELECTOR,
         "configuration": {"name": "witness", "version": created["version"]},
         "pace": "all-at-once",
     });
@@ -118,8 +120,11 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
 
 /// Returns the counters of the first small crowd of a node.
 fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
-    let mut theirs = testbed.witnesses.iter().filter(|(of, _)| *of == slot);
-    let summary = theirs.next().map(|(_, crowd)| crowd.summary());
+    let mut crowds_of_node = testbed
+        .witnesses
+        .iter()
+        .filter(|(crowd_slot, _)| *crowd_slot == slot);
+    let summary = crowds_of_node.next().map(|(_, crowd)| crowd.summary());
     summary.map_or(
         Counts {
             replies: 0,
@@ -137,7 +142,7 @@ fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
 async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Result<()> {
     let leader = testbed.leader().await?;
     let others = testbed.others(leader);
-    let majority = *others.first().context("another node")?;
+    let majority = *others.first().context("no other node")?;
     note(&format!("{}; the leader is node {leader}", cut.name));
     testbed.take_peak_counts();
     let lost = testbed.total(|crowd| crowd.connections_lost);
@@ -155,7 +160,7 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
         (now > lease_losses).then(|| began.elapsed())
     })
     .await?;
-    testbed.report.figure(
+    testbed.report.record(
         &format!("{}: time until its lease has ended", cut.name),
         &seconds(lease_lost_after),
     );
@@ -171,14 +176,14 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
         delivered.then_some(())
     })
     .await?;
-    testbed.report.figure(
+    testbed.report.record(
         &format!("{}, after healing: time until the cluster is complete and every agent owned; time until pending offers are delivered", cut.name),
         &format!("{}; {}", seconds(recovery_time), seconds(healing.elapsed())),
     );
     let responses = pace.stop().await?;
     let results = dispatches::results(&testbed.operator, majority, &responses.accepted).await;
     let sent = results.sent_ms_excluding(leader);
-    testbed.report.figure(
+    testbed.report.record(
         &format!("{}: restarts on the other nodes before, during and after the cut: time from accepted to marked as sent, p50, p99, maximum", cut.name),
         &format!(
             "{} ms, {} ms, {} ms of {}",
@@ -188,7 +193,7 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
             sent.len()
         ),
     );
-    paces::check_deliveries(testbed, cut.name, &responses, &results).await?;
+    restart_load::check_deliveries(testbed, cut.name, &responses, &results).await?;
     let peaks = testbed.take_peak_counts();
     let (lost, renamed) = (
         testbed.total(|crowd| crowd.connections_lost) - lost,
@@ -220,13 +225,13 @@ async fn measure_first_write(
     let mut calls = JoinSet::new();
     let mut tick = tokio::time::interval(BETWEEN_WRITES);
     let (mut accepted, mut first) = (None, None);
-    let mut tries = 0;
+    let mut attempts = 0;
     while accepted.is_none() || first.is_none() {
         tokio::select! {
             _ = tick.tick(), if accepted.is_none() => {
-                let (operator, group) = (testbed.operator.clone(), format!("cut-{round}-{tries}"));
-                let number = tries;
-                tries += 1;
+                let (operator, group) = (testbed.operator.clone(), format!("cut-{round}-{attempts}"));
+                let number = attempts;
+                attempts += 1;
                 calls.spawn(async move { (number, operator.write(majority, &group).await) });
             }
             Some(Ok((number, response))) = calls.join_next() => {
@@ -240,15 +245,15 @@ async fn measure_first_write(
         }
         anyhow::ensure!(began.elapsed() < WAIT_LIMIT, "no write is accepted");
     }
-    let took = accepted.context("a write")?;
+    let took = accepted.context("no write was accepted")?;
     testbed.report.add_with_target(
         &format!("{}: time until the majority accepts a write", cut.name),
         &seconds(took),
         "≤ 2 s",
         took <= Duration::from_secs(2),
     );
-    let (first, after) = first.context("an answer")?;
-    testbed.report.figure(
+    let (first, after) = first.context("no response")?;
+    testbed.report.record(
         &format!(
             "{}: response to a change that was requested at the moment of the cut",
             cut.name
@@ -284,7 +289,7 @@ async fn check_old_leader(
         .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
     let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
-    let newcomers = newcomers.context("the late agents")?;
+    let newcomers = newcomers.context("no late agents")?;
     let is_stale = read.headers.contains_key("ampora-stale");
     testbed.report.require(
         &format!(
@@ -322,24 +327,29 @@ fn describe(response: &ApiResponse) -> String {
 }
 
 /// Drops packets between all nodes at random.
-pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn drop_random_packets(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("random packet loss");
-    let length = Duration::from_secs(30);
+    let duration = Duration::from_secs(30);
     let slots = testbed.slots();
     let pairs = slots
         .iter()
         .flat_map(|from| slots.iter().map(move |to| (*from, *to)));
     let directions: Vec<Direction> = pairs.filter(|(from, to)| from != to).collect();
     testbed.take_peak_counts();
-    let term = testbed.operator.cluster(1).await.context("an answer")?.term;
+    let term = testbed
+        .operator
+        .cluster(1)
+        .await
+        .context("no response")?
+        .term;
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     lab::drop_at_random(&directions)?;
     let began = Stopwatch::now();
-    let (mut writes, mut tries) = (0, 0);
-    while began.elapsed() < length {
-        let group = format!("lossy-{tries}");
-        tries += 1;
+    let (mut writes, mut attempts) = (0, 0);
+    while began.elapsed() < duration {
+        let group = format!("lossy-{attempts}");
+        attempts += 1;
         writes += usize::from(testbed.operator.write(1, &group).await.is_success());
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
@@ -347,16 +357,25 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
     let recovery_time = testbed.wait_until_recovered(WAIT_LIMIT).await?;
     let responses = pace.stop().await?;
     let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
-    let terms = testbed.operator.cluster(1).await.context("an answer")?.term - term;
+    let terms = testbed
+        .operator
+        .cluster(1)
+        .await
+        .context("no response")?
+        .term
+        - term;
     let name = format!(
         "{} % of packets between nodes lost for half a minute",
-        lab::LOST_PER_CENT
+        lab::LOSS_PERCENT
     );
-    testbed.report.figure(
+    testbed.report.record(
         &format!("{name}: accepted writes; new terms; time until the cluster has recovered"),
-        &format!("{writes} of {tries}; {terms}; {}", seconds(recovery_time)),
+        &format!(
+            "{writes} of {attempts}; {terms}; {}",
+            seconds(recovery_time)
+        ),
     );
-    paces::check_deliveries(testbed, &name, &responses, &results).await?;
+    restart_load::check_deliveries(testbed, &name, &responses, &results).await?;
     let peaks = testbed.take_peak_counts();
     let lost = testbed.total(|crowd| crowd.connections_lost) - lost;
     testbed.report.require(

@@ -24,7 +24,7 @@ const SOCKET_MAX: usize = 16;
 /// How long the agent waits for a response before it closes the connection.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A text in configurations that makes every agent fail.
+/// Every agent fails to apply a configuration that contains this text.
 pub(super) const BAD_MARKER: &str = "breaks";
 
 /// The observable state of an agent.
@@ -47,7 +47,7 @@ struct SimulatedAgent {
     reporter: Reporter,
 }
 
-/// Runs the agent. Never returns.
+/// Runs the agent, reconnecting whenever its connection ends. Never returns.
 pub(super) async fn run(clients: Clients, number: usize, mut rng: Rng) {
     let bits = u128::from(rng.number()) << 64 | u128::from(rng.number());
     let uid = uuid::Builder::from_u128(bits)
@@ -96,7 +96,7 @@ impl SimulatedAgent {
             return;
         };
         let (to_server, from_agent) = mpsc::channel(SOCKET_MAX);
-        let (to_agent, mut receive) = mpsc::channel(SOCKET_MAX);
+        let (to_agent, mut inbox) = mpsc::channel(SOCKET_MAX);
         let incoming = NewConnection {
             uid: self.reporter.uid,
             from_agent,
@@ -121,7 +121,7 @@ impl SimulatedAgent {
         let mut silent_for = Duration::ZERO;
         loop {
             let pause = self.rng.millis(300, 2_500);
-            match tokio::time::timeout(pause, receive.recv()).await {
+            match tokio::time::timeout(pause, inbox.recv()).await {
                 Ok(None) => return,
                 Ok(Some(bytes)) => {
                     silent_for = Duration::ZERO;
@@ -164,7 +164,7 @@ impl SimulatedAgent {
         for instruction in instructions(bytes) {
             self.clients
                 .oracle
-                .received(self.reporter.uid, &instruction);
+                .on_received(self.reporter.uid, &instruction);
         }
         let mut outgoing = Vec::new();
         if let Some(new) = &message.agent_identification
@@ -174,18 +174,21 @@ impl SimulatedAgent {
             self.reporter.uid = uid;
         }
         if let Some(offer) = message.remote_config {
-            self.clients.oracle.offered(self.number, &offer.config_hash);
+            self.clients
+                .oracle
+                .on_offered(self.number, &offer.config_hash);
             let files = offer.config.unwrap_or_default().config_map;
             let bodies = files.into_values().map(|file| file.body);
             let fails = bodies.into_iter().any(|body| {
                 body.windows(BAD_MARKER.len())
                     .any(|window| window == BAD_MARKER.as_bytes())
             });
-            outgoing.extend(self.reporter.offered(offer.config_hash, fails));
+            outgoing.extend(self.reporter.apply_offer(offer.config_hash, fails));
         }
         if message.command.is_some() {
             outgoing.extend(self.reporter.restart());
         }
+        // bit 0 is `ReportFullState`
         if message.flags & 1 != 0 {
             outgoing.push(self.reporter.full_state());
         }

@@ -19,7 +19,7 @@ use crate::trace::Trace;
 pub use agent::AgentState;
 pub(crate) use operator::staged::roll_out;
 
-/// Number of agents, more than the first batch of slow start.
+/// Number of agents. It exceeds the ten agents that a slow-start rollout reaches first.
 pub const AGENTS: usize = 24;
 
 /// State that all clients share.
@@ -35,7 +35,7 @@ pub struct Clients {
     pub agents: Arc<Mutex<Vec<AgentState>>>,
     /// The tasks of agents and operators.
     pub tasks: Tasks,
-    /// Set when operators must stop.
+    /// Set when fault injection has ended. Operators then stop sending requests.
     pub faults_ended: Arc<std::sync::atomic::AtomicBool>,
 }
 
@@ -64,7 +64,7 @@ impl Clients {
         }
     }
 
-    /// Returns whether operators must stop.
+    /// Returns whether fault injection has ended.
     pub fn have_faults_ended(&self) -> bool {
         self.faults_ended.load(std::sync::atomic::Ordering::Relaxed)
     }

@@ -1,7 +1,8 @@
 //! Simulated operators.
 //!
-//! They create and assign configurations, instruct agents, and compare and set registers, at any node. They repeat
-//! requests without a response under the same idempotency key.
+//! They send requests to random nodes to create and assign configurations, instruct agents, and compare-and-set
+//! registers. A *register* is a group whose priority serves as a stored value. A request that receives no response is
+//! retried with the same idempotency key.
 
 pub(super) mod staged;
 
@@ -100,26 +101,26 @@ impl Operator {
         }
     }
 
-    /// Sends a request to any node once.
+    /// Sends a request to a random node, without retrying.
     async fn propose_once(
         &mut self,
         origin: &Origin,
         proposal: &Proposal,
     ) -> Result<Committed, ProposeError> {
-        let (answer, answered) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         let request = OperatorRequest::Propose {
             origin: origin.clone(),
             proposal: Box::new(proposal.clone().by_operator("10.0.0.1".into())),
-            answer,
+            reply_tx,
         };
-        self.send_to_any_node(request)?;
-        match tokio::time::timeout(TIMEOUT, answered).await {
-            Ok(Ok(answer)) => answer,
+        self.send_to_random_node(request)?;
+        match tokio::time::timeout(TIMEOUT, reply_rx).await {
+            Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
 
-    fn send_to_any_node(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
+    fn send_to_random_node(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
         let no_leader = ProposeError::NotLeader { hint: None };
         let handles = self.clients.handles.clone();
         let handle = self.rng.pick(&handles).ok_or(no_leader.clone())?;
@@ -135,7 +136,7 @@ impl Operator {
         for _ in 0..ATTEMPTS_MAX {
             match self.propose_once(&origin, &proposal).await {
                 Ok(committed) => {
-                    self.clients.oracle.acknowledged(committed.index);
+                    self.clients.oracle.check_durable(committed.index);
                     self.note(format_args!(
                         "{} is done at {}",
                         origin.request_id, committed.index
@@ -161,11 +162,11 @@ impl Operator {
         {
             self.clients
                 .oracle
-                .acked(Acked::Group(group.name.clone(), group.revision));
+                .record_acked(Acked::Group(group.name.clone(), group.revision));
         }
     }
 
-    /// Creates a version of `edge`. Returns its number and hash.
+    /// Creates a version of the configuration `edge`. Returns its number and hash.
     async fn create_version(&mut self, round: u64, bad: bool) -> Option<(u32, ConfigHash)> {
         let text = format!(
             "round: {round}\nwhat: {}\n",
@@ -203,7 +204,7 @@ impl Operator {
         let Some(Outcome::Version { version, .. }) = self.request(version).await else {
             return None;
         };
-        self.clients.oracle.acked(Acked::Version(
+        self.clients.oracle.record_acked(Acked::Version(
             configuration.clone(),
             version.number,
             version.hash,
@@ -240,7 +241,7 @@ impl Operator {
         let target = if self.rng.chance(200) {
             Target::Selector(Selector::everyone())
         } else {
-            Target::Agent(self.any_agent())
+            Target::Agent(self.random_agent())
         };
         let dispatch = Proposal::CreateDispatch(CreateDispatch {
             action,
@@ -249,11 +250,13 @@ impl Operator {
             expires_in_ms: self.rng.between(2_000, 20_000),
         });
         if let Some(Outcome::Dispatch(dispatch)) = self.request(dispatch).await {
-            self.clients.oracle.acked(Acked::Dispatch(dispatch.id));
+            self.clients
+                .oracle
+                .record_acked(Acked::Dispatch(dispatch.id));
         }
     }
 
-    fn any_agent(&mut self) -> InstanceUid {
+    fn random_agent(&mut self) -> InstanceUid {
         let end = u64::try_from(AGENTS).unwrap_or(1);
         let at = usize::try_from(self.rng.below(end)).unwrap_or(0);
         let agents = self.clients.agents.lock();
@@ -273,15 +276,15 @@ impl Operator {
 
     async fn read(&mut self, register: u64) -> Option<(u64, i32)> {
         let began_us = self.clients.trace.now_us();
-        let (answer, answered) = oneshot::channel();
-        self.send_to_any_node(OperatorRequest::Read { answer })
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.send_to_random_node(OperatorRequest::Read { reply_tx })
             .ok()?;
-        let read = tokio::time::timeout(TIMEOUT, answered).await;
+        let read = tokio::time::timeout(TIMEOUT, reply_rx).await;
         let view: Arc<View> = read.ok()?.ok()?.ok()?;
         let group = view.fleet.group(&register_name(register));
         let (revision, value) = group.map_or((0, 0), |group| (group.revision, group.priority));
         self.note(format_args!("reads {register}: {value} at {revision}"));
-        self.clients.oracle.called(Call {
+        self.clients.oracle.record_call(Call {
             register,
             op: Op::Read,
             began_us,
@@ -308,7 +311,7 @@ impl Operator {
         let (op, revision, value) = match outcome {
             Some(Outcome::Group { group, .. }) => {
                 let acked = Acked::Group(group.name.clone(), group.revision);
-                self.clients.oracle.acked(acked);
+                self.clients.oracle.record_acked(acked);
                 (Op::Write { expected }, group.revision, Some(group.priority))
             }
             Some(Outcome::Rejected(Rejection::RevisionMismatch { current, .. })) => {
@@ -318,7 +321,7 @@ impl Operator {
             Some(_) | None => return,
         };
         self.note(format_args!("writes {register}: {op:?} at {revision}"));
-        self.clients.oracle.called(Call {
+        self.clients.oracle.record_call(Call {
             register,
             op,
             began_us,

@@ -23,14 +23,15 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 pub(super) struct Reporter {
     pub(super) uid: Uuid,
     sequence: u64,
-    round: u64,
+    /// Increases with each health change, so that reordered reports can be detected.
+    health_round: u64,
     healthy: bool,
     applied: Bytes,
     status: wire::RemoteConfigStatuses,
     started_ns: u64,
 }
 
-fn text(key: &str, value: &str) -> wire::KeyValue {
+fn string_attribute(key: &str, value: &str) -> wire::KeyValue {
     wire::KeyValue {
         key: key.to_owned(),
         value: Some(wire::AnyValue {
@@ -50,7 +51,7 @@ impl Reporter {
         Self {
             uid,
             sequence: 0,
-            round: 1,
+            health_round: 1,
             healthy: true,
             // an agent without any configuration would get the first version without slow start
             applied: Bytes::from_static(b"earlier"),
@@ -83,8 +84,8 @@ impl Reporter {
         wire::ComponentHealth {
             healthy: self.healthy,
             start_time_unix_nano: self.started_ns,
-            status: format!("round {}", self.round),
-            status_time_unix_nano: self.round,
+            status: format!("round {}", self.health_round),
+            status_time_unix_nano: self.health_round,
             component_health_map: HashMap::new().into_iter().collect(),
             ..wire::ComponentHealth::default()
         }
@@ -101,10 +102,10 @@ impl Reporter {
     pub(super) fn full_state(&mut self) -> Bytes {
         let description = wire::AgentDescription {
             identifying_attributes: vec![
-                text("service.name", "simulated"),
-                text("service.instance.id", &self.uid.to_string()),
+                string_attribute("service.name", "simulated"),
+                string_attribute("service.instance.id", &self.uid.to_string()),
             ],
-            non_identifying_attributes: vec![text("os.type", "linux")],
+            non_identifying_attributes: vec![string_attribute("os.type", "linux")],
         };
         let message = wire::AgentToServer {
             agent_description: Some(description),
@@ -124,7 +125,7 @@ impl Reporter {
 
     /// Changes the health and reports it.
     pub(super) fn toggle_health(&mut self) -> Bytes {
-        self.round += 1;
+        self.health_round += 1;
         self.healthy = !self.healthy;
         let message = wire::AgentToServer {
             health: Some(self.health()),
@@ -141,15 +142,15 @@ impl Reporter {
     }
 
     /// Reports the result of an offered configuration.
-    pub(super) fn offered(&mut self, hash: Bytes, fails: bool) -> Vec<Bytes> {
+    pub(super) fn apply_offer(&mut self, hash: Bytes, fails: bool) -> Vec<Bytes> {
         self.applied = hash;
         let mut outgoing = Vec::new();
-        let end = if fails {
+        let final_status = if fails {
             wire::RemoteConfigStatuses::Failed
         } else {
             wire::RemoteConfigStatuses::Applied
         };
-        for status in [wire::RemoteConfigStatuses::Applying, end] {
+        for status in [wire::RemoteConfigStatuses::Applying, final_status] {
             self.status = status;
             let message = wire::AgentToServer {
                 remote_config_status: Some(self.config_status()),

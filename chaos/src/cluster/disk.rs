@@ -1,4 +1,5 @@
-//! Runs flushes and row writes as simulated tasks. In production, threads run them.
+//! Runs the store's background work, flushing and writing rows, as simulated tasks. In production, threads do this
+//! work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,9 +14,9 @@ use crate::rng::Rng;
 const ROWS_PERIOD: Duration = Duration::from_millis(100);
 
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
-pub(super) async fn flush(flushes: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
+pub(super) async fn flush(flushes: ManualFlusher, mut rng: Rng, is_stalling: Arc<AtomicBool>) {
     loop {
-        let latency = if stalls.load(Ordering::Relaxed) {
+        let latency = if is_stalling.load(Ordering::Relaxed) {
             rng.millis(100, 900)
         } else if rng.chance(5) {
             rng.millis(20, 300)
@@ -23,7 +24,7 @@ pub(super) async fn flush(flushes: ManualFlusher, mut rng: Rng, stalls: Arc<Atom
             rng.millis(1, 6)
         };
         tokio::time::sleep(latency).await;
-        flushes.take();
+        flushes.flush_pending();
     }
 }
 

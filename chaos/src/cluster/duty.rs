@@ -1,5 +1,6 @@
-//! A duty for the simulation: it writes under its lease as often as possible, so that two simultaneous holders are
-//! detected.
+//! A duty (a background task that only the holder of a lease may run) that exists only in the simulation.
+//!
+//! It writes as often as possible, so that two simultaneous lease holders are detected.
 
 use std::time::Duration;
 
@@ -20,9 +21,9 @@ pub(super) async fn perform(lease: LeaseGuard, handle: NodeHandle, oracle: Oracl
     handle.with(|process| process.lease = Some(lease.clone()));
     loop {
         // this proposal changes nothing if no delivery has expired
-        let step = Proposal::ExpireDeliveries { limit: 1 };
+        let proposal = Proposal::ExpireDeliveries { limit: 1 };
         if lease.holds()
-            && let Ok(committed) = lease.propose(step).await
+            && let Ok(committed) = lease.propose(proposal).await
         {
             oracle.wrote_under_lease(handle.node, lease.fence(), committed.index);
         }

@@ -1,4 +1,5 @@
-//! Runs the production code that checks a restarting member, finds other members, and keeps the membership complete.
+//! Runs the production code that checks a restarting member, finds other members, and adds rebuilt members to the
+//! cluster again.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -56,7 +57,8 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
 
 /// Starts a second process from a copy of a running node's disk. In half of the runs, a firewall hides the original.
 ///
-/// A hidden original can only be detected by its lease, so it is hidden only if it has registered.
+/// A hidden original can only be detected by its lease, so the original is hidden only if it has registered and
+/// therefore has a lease.
 pub async fn start_copy(mut environment: Environment) {
     let is_registered = environment.handle.with(|process| process.server.is_some());
     let is_hidden = environment.rng.chance(500) && is_registered;

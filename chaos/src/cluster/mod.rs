@@ -4,10 +4,10 @@
 mod disk;
 mod duty;
 mod membership;
+mod observed_rows;
 mod peers;
 mod process;
 mod sockets;
-mod watched;
 
 pub use membership::start_copy;
 pub use process::{Environment, run_node};

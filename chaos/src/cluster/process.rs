@@ -1,4 +1,4 @@
-//! Starts the process of a node. It runs until the machine drops it.
+//! Starts the simulated process of a node. The process runs until its machine crashes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ use ampora_storage::rows::Rows;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::watched::ObservedRows;
+use super::observed_rows::ObservedRows;
 use super::{disk, duty, membership, peers, sockets};
 use crate::clocks::Clocks;
-use crate::handle::{CALLS_MAX, INBOX_MAX, NewConnection, NodeHandle, OperatorRequest};
+use crate::handle::{INBOX_MAX, NewConnection, NodeHandle, OperatorRequest, QUEUE_CAPACITY};
 use crate::invariants::Oracle;
 use crate::network::Network;
 use crate::rng::Rng;
@@ -42,16 +42,16 @@ use crate::trace::Trace;
 
 /// The lifetime of liveness leases.
 ///
-/// It is short, so that a run of one minute contains many renewals. It is not a multiple of the leader's tick
-/// interval, because every lease would then end a whole tick late.
-const TTL: Duration = Duration::from_millis(4_900);
+/// It is short, so that a run of one minute contains many renewals. It is not a multiple of the interval at which the
+/// leader checks for expired leases. Otherwise, every lease would expire a whole interval late.
+const LIVENESS_TTL: Duration = Duration::from_millis(4_900);
 
-/// How long a named lease stays unassigned after an unclean end.
+/// How long a named lease stays unassigned after its holder has failed.
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
-/// Log limits that are reached within seconds, so that every run contains purges, and snapshots for nodes that were
-/// away.
-const LOG: LogLimits = LogLimits {
+/// Log limits that are reached within seconds, so that every run contains purges, and snapshot transfers to nodes that
+/// fell behind.
+const LOG_LIMITS: LogLimits = LogLimits {
     bytes: 4 * 1024 * 1024,
     entries: 100,
 };
@@ -63,21 +63,21 @@ pub struct Environment {
     pub handle: NodeHandle,
     /// All nodes of the cluster.
     pub members: Vec<NodeId>,
-    /// Its clocks.
+    /// The machine's clocks.
     pub clocks: Arc<Clocks>,
-    /// Its disk.
+    /// The machine's disk.
     pub disk: CrashKv,
     /// Whether flushes take long.
-    pub stalls: Arc<AtomicBool>,
-    /// Its network.
+    pub is_stalling: Arc<AtomicBool>,
+    /// The network between the nodes.
     pub network: Network,
     /// The trace.
     pub trace: Trace,
     /// Checks the invariants.
     pub oracle: Oracle,
-    /// Its random numbers.
+    /// The random number generator of this process.
     pub rng: Rng,
-    /// Whether it founds the cluster or joins it when its disk is empty.
+    /// Whether a node with an empty disk creates the cluster or joins it.
     pub begin: BootstrapMode,
     /// The directory for reported configuration bodies.
     pub bodies: PathBuf,
@@ -117,7 +117,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
         .note(&environment.handle.name(), format_args!("is epoch {epoch}"));
     let server = create_server(&environment, &consensus, changes, epoch)?;
     spawn_duties(&server, &environment, &tasks);
-    let (connections, mut accepted) = mpsc::channel::<NewConnection>(CALLS_MAX);
+    let (connections, mut accepted) = mpsc::channel::<NewConnection>(QUEUE_CAPACITY);
     environment.handle.with(|process| {
         process.server = Some(server.clone());
         process.connections = Some(connections);
@@ -151,9 +151,9 @@ async fn start_consensus(
         node,
         address: environment.handle.name(),
         seed: environment.rng.number(),
-        log: LOG,
+        log: LOG_LIMITS,
         begin: environment.begin,
-        liveness_ttl: TTL,
+        liveness_ttl: LIVENESS_TTL,
         network: environment.network.of(node),
     };
     let clock = environment.clocks.clone();
@@ -173,7 +173,7 @@ async fn start_consensus(
         network,
         tasks.clone(),
     ));
-    let (requests, incoming_requests) = mpsc::channel(CALLS_MAX);
+    let (requests, incoming_requests) = mpsc::channel(QUEUE_CAPACITY);
     tasks.spawn(serve_operators(
         incoming_requests,
         consensus.clone(),
@@ -186,8 +186,8 @@ async fn start_consensus(
     let failed = consensus.clone();
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
     tasks.spawn(async move {
-        if let Some(why) = failed.failed().await {
-            trace.violation("log", format_args!("{name}: the log failed: {why}"));
+        if let Some(reason) = failed.failed().await {
+            trace.violation("log", format_args!("{name}: the log failed: {reason}"));
         }
     });
     Ok(consensus)
@@ -201,22 +201,22 @@ fn open_store(
     let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
     let (flusher, flushes) = Flusher::manual(kv.clone());
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
-    let fatal = move |error: &std::io::Error| {
+    let on_fatal_error = move |error: &std::io::Error| {
         trace.violation("disk", format_args!("{name}: {error}"));
     };
-    let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
+    let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(on_fatal_error))?;
     let rng = Rng::new(environment.rng.number(), 1);
-    tasks.spawn(disk::flush(flushes, rng, environment.stalls.clone()));
+    tasks.spawn(disk::flush(flushes, rng, environment.is_stalling.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
     environment
         .handle
         .with(|process| process.rows = Some(rows.clone()));
-    let watched = ObservedRows {
+    let observed_rows = ObservedRows {
         node: environment.handle.node,
         rows,
         oracle: environment.oracle.clone(),
     };
-    Ok((Log::new(kv, flusher), Arc::new(watched)))
+    Ok((Log::new(kv, flusher), Arc::new(observed_rows)))
 }
 
 /// Starts the background tasks and duties that `ampora::node` starts in production.
@@ -275,7 +275,7 @@ fn create_server(
             node,
             agents_max: 1_000,
         },
-        liveness: LocalLiveness::new(epoch, TTL),
+        liveness: LocalLiveness::new(epoch, LIVENESS_TTL),
         renewals: Arc::new(consensus.clone()),
         settings: AgentSettings {
             message_bytes_max: 1024 * 1024,
@@ -295,7 +295,8 @@ fn entropy(rng: Rng) -> Entropy {
     Entropy::from_fn(move || rng.lock().number())
 }
 
-/// Registers the node, retrying until it has a new epoch. The first node also founds the fleet.
+/// Registers the node, retrying until it is assigned a new epoch (the number of this registration). The first node also
+/// initializes the fleet.
 async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
@@ -332,14 +333,14 @@ async fn serve_operators(
                 OperatorRequest::Propose {
                     origin,
                     proposal,
-                    answer,
-                } => drop(answer.send(consensus.propose(origin, *proposal).await)),
-                OperatorRequest::Read { answer } => {
+                    reply_tx,
+                } => drop(reply_tx.send(consensus.propose(origin, *proposal).await)),
+                OperatorRequest::Read { reply_tx } => {
                     let read = consensus.read_barrier().await;
-                    drop(answer.send(read.map(|_| consensus.view())));
+                    drop(reply_tx.send(read.map(|_| consensus.view())));
                 }
-                OperatorRequest::Step { step, answer } => {
-                    drop(answer.send(consensus.step(step).await))
+                OperatorRequest::Step { step, reply_tx } => {
+                    drop(reply_tx.send(consensus.step(step).await))
                 }
             }
         });

@@ -1,6 +1,6 @@
 //! The server side of an agent connection.
 //!
-//! It does what `opamp` does in production, without WebSocket frames.
+//! It does what the `opamp` module does in production, without WebSocket frames.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) async fn serve(
             () = std::future::poll_fn(|cx| socket.poll_push(cx)) => {
                 match socket.next_push().await {
                     Some(Push::Message(bytes)) => {
-                        oracle.written(&server, incoming.uid, &bytes);
+                        oracle.on_sent(&server, incoming.uid, &bytes);
                         if incoming.to_agent.send(bytes).await.is_err() {
                             break CloseReason::Lost;
                         }
@@ -51,7 +51,7 @@ pub(super) async fn serve(
             break CloseReason::Lost;
         };
         let response = socket.message(payload).await;
-        oracle.written(&server, incoming.uid, &response.bytes);
+        oracle.on_sent(&server, incoming.uid, &response.bytes);
         if incoming.to_agent.send(response.bytes).await.is_err() {
             break CloseReason::Lost;
         }

@@ -1,12 +1,12 @@
 //! The invariant `acked_survives`: everything that was acknowledged to an operator survives any crash.
 //!
-//! The check runs at the true time of the acknowledgement. At that moment, the entry must be on the disks of a
+//! The check runs when an entry is acknowledged. At that moment, the entry must be on the disks of a
 //! majority in such a way that no crash can remove it, either in the log or in the rows. Waiting for an actual crash
 //! would detect a violation only by chance. A disk whose log is longer is assumed to contain the entry, and so is a
 //! disk with an empty log.
 //!
-//! Entries may be purged from the log only if the rows on disk cover them. The purged index that a node reports is
-//! older than the state of its disk that is read afterwards, and both only grow. A correct purge is therefore never
+//! Entries may be purged from the log only if the rows on disk cover them. The check first reads a node's purged index
+//! and then the durable index of its rows, and neither index ever decreases. A correct purge is therefore never
 //! reported as a violation.
 //!
 //! In addition, each acknowledgement is recorded with the data that must exist later. After the cluster has
@@ -53,7 +53,7 @@ impl Acked {
 }
 
 /// Checks that the rows on disk cover all purged log entries.
-pub(super) fn purged(trace: &Trace, node: NodeId, purged: u64, durable: u64) {
+pub(super) fn check_purge(trace: &Trace, node: NodeId, purged: u64, durable: u64) {
     if purged > durable {
         trace.violation(
             "acked_survives",
@@ -74,16 +74,16 @@ pub(super) struct Check {
 
 impl Check {
     /// Checks an entry that is being acknowledged to an operator.
-    pub(super) fn acknowledged(&mut self, trace: &Trace, handles: &[NodeHandle], index: u64) {
-        let holders = handles
+    pub(super) fn check_durable(&mut self, trace: &Trace, handles: &[NodeHandle], index: u64) {
+        let durable_copies = handles
             .iter()
             .filter(|handle| self.has_entry_on_disk(handle, index))
             .count();
-        if holders * 2 <= handles.len() {
+        if durable_copies * 2 <= handles.len() {
             trace.violation(
                 "acked_survives",
                 format_args!(
-                    "entry {index} is acknowledged but only on {holders} disks of {}",
+                    "entry {index} is acknowledged but only on {durable_copies} disks of {}",
                     handles.len()
                 ),
             );
@@ -93,16 +93,16 @@ impl Check {
     fn has_entry_on_disk(&mut self, handle: &NodeHandle, index: u64) -> bool {
         let rows = handle.with(|process| process.rows.clone());
         let rows = rows.map_or(0, |rows| rows.durable_index());
-        let seen = self.rows.entry(handle.node).or_default();
-        *seen = rows.max(*seen);
-        *seen >= index || durable_index(handle.disk()).is_none_or(|last| last >= index)
+        let durable = self.rows.entry(handle.node).or_default();
+        *durable = rows.max(*durable);
+        *durable >= index || durable_index(handle.disk()).is_none_or(|last| last >= index)
     }
 
-    pub(super) fn acked(&mut self, what: Acked) {
-        self.acked.push(what);
+    pub(super) fn record_acked(&mut self, data: Acked) {
+        self.acked.push(data);
     }
 
-    pub(super) fn at_end(&self, trace: &Trace, views: &[(NodeId, Arc<View>)]) {
+    pub(super) fn check_at_end(&self, trace: &Trace, views: &[(NodeId, Arc<View>)]) {
         // nodes that are behind lack later data, which `liveness` reports
         let newest = views.iter().map(|(_, view)| view.applied_index).max();
         let up_to_date = views

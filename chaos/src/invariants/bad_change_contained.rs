@@ -1,8 +1,9 @@
-//! The invariant `bad_change_contained`: with slow start, a version that fails on every agent reaches at most the
-//! first batch.
+//! The invariant `bad_change_contained`: with slow start (a rollout in growing batches), a version that fails on every
+//! agent reaches at most the first batch.
 //!
-//! It counts the configurations that agents receive, not those in the state of the fleet. The first batch has ten
-//! agents. It grows only when agents confirm the version, and no agent confirms one that fails everywhere.
+//! The check counts the configurations that agents actually receive, not those that the replicated state records. The
+//! first batch has ten agents. The rollout continues only when agents confirm the version, and no agent confirms a
+//! version that fails everywhere.
 
 use std::collections::BTreeSet;
 
@@ -26,11 +27,16 @@ impl Check {
         self.bad.insert(hash.to_vec());
     }
 
-    pub(super) fn bad(&self) -> &BTreeSet<Vec<u8>> {
+    pub(super) fn bad_hashes(&self) -> &BTreeSet<Vec<u8>> {
         &self.bad
     }
 
-    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
+    pub(super) fn on_received(
+        &mut self,
+        trace: &Trace,
+        uid: InstanceUid,
+        instruction: &Instruction,
+    ) {
         let Instruction::Offer(hash) = instruction else {
             return;
         };

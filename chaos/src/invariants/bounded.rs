@@ -1,8 +1,9 @@
 //! The invariant `bounded`: every queue, buffer and collection has a limit.
 //!
-//! Each component has tests for its own limits. This check detects growth over a run that stays below them: leftovers
-//! of finished connections, calls, marks and entries. It therefore uses the sizes that are expected for this small
-//! fleet with faults. A run of one minute would never reach the much larger limits of the product.
+//! Each component has tests for its own limits. This check detects leaks that stay below those limits: data left over
+//! from finished connections, calls, delivery state changes (marks) and log entries. It therefore uses the sizes that
+//! are expected for this small fleet with faults. A run of one minute would never reach the much larger limits of the
+//! product.
 
 use ampora_raft::ids::NodeId;
 
@@ -26,7 +27,8 @@ const MARKS_MAX: usize = 500;
 /// Session changes that wait for the log while there is no leader.
 const CHANGES_MAX: usize = 500;
 
-/// Messages that a process has not read yet. Further messages are lost while it is paused.
+/// Messages that a process has not read yet. The inbox fills up while the process is paused, and further messages are
+/// lost.
 const INBOX_MAX: usize = 4_096;
 
 /// Tasks: duties, connections and calls.
@@ -67,7 +69,7 @@ pub struct Sizes {
 }
 
 pub(super) fn check(trace: &Trace, sizes: &Sizes) {
-    let found = [
+    let limits = [
         ("calls", sizes.calls, CALLS_MAX),
         ("agents", sizes.agents, AGENTS_MAX),
         ("timers", sizes.timers, TIMERS_MAX),
@@ -79,11 +81,11 @@ pub(super) fn check(trace: &Trace, sizes: &Sizes) {
         ("unflushed batches", sizes.unflushed, UNFLUSHED_MAX),
         ("entries", sizes.entries, ENTRIES_MAX),
     ];
-    for (what, count, limit) in found {
+    for (name, count, limit) in limits {
         if count > limit {
             trace.violation(
                 "bounded",
-                format_args!("{count} {what} exceed the limit of {limit}: {sizes:?}"),
+                format_args!("{count} {name} exceed the limit of {limit}: {sizes:?}"),
             );
         }
     }

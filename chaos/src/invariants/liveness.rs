@@ -7,8 +7,8 @@
 //! - No dispatch and no rollout is unfinished.
 //!
 //! Recovery may take a minute, so the check cannot be made at a single moment. A run continues until no problem is
-//! left. A problem that remains at the end of its time is a violation. If the check is too strict, runs never finish.
-//! If it is too lax, mutants are not found.
+//! left. A problem that remains at the end of the recovery period is a violation. If the check is too strict, runs
+//! never finish. If it is too lax, deliberately injected bugs (mutants) are not found.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

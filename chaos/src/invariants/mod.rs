@@ -1,6 +1,6 @@
 //! Invariants of the cluster.
 //!
-//! Each invariant has a module of its own. It is checked by what an outside observer can see: entries when they are
+//! Each invariant has a module of its own. The checks use only what an outside observer can see: entries when they are
 //! applied, messages that agents and operators receive, and the fleets at the end.
 
 mod acked_survives;
@@ -36,7 +36,7 @@ use crate::clients::AgentState;
 use crate::handle::NodeHandle;
 use crate::trace::Trace;
 
-/// A request of the server to an agent, in addition to a plain response.
+/// An action that a server message asks an agent to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Instruction {
     /// A configuration with this hash.
@@ -90,11 +90,11 @@ impl Oracle {
     }
 
     /// Called when a node applies an entry.
-    pub fn applied(&self, node: NodeId, change: &EntryChanges) {
+    pub fn on_applied(&self, node: NodeId, change: &EntryChanges) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         let index = change.state.index();
-        let digest = state.replicas_agree.applied(&self.trace, node, change);
+        let digest = state.replicas_agree.on_applied(&self.trace, node, change);
         if index != state.index + 1 {
             return;
         }
@@ -112,22 +112,22 @@ impl Oracle {
                 after: change.fleet.row(key),
                 fleet_before: &before,
             };
-            note(&changed);
-            state.terminal_once.changed(&changed);
-            reports_in_order::changed(&changed);
-            state.one_owner.changed(&changed);
-            no_early_expiry::changed(&changed);
+            trace_row_change(&changed);
+            state.terminal_once.on_row_changed(&changed);
+            reports_in_order::on_row_changed(&changed);
+            state.one_owner.on_row_changed(&changed);
+            no_early_expiry::on_row_changed(&changed);
         }
     }
 
     /// Called when a node has sent bytes to an agent, while the agent's session is still current.
-    pub fn written(&self, server: &AgentServer, uid: InstanceUid, bytes: &[u8]) {
+    pub fn on_sent(&self, server: &AgentServer, uid: InstanceUid, bytes: &[u8]) {
         let instructions = instructions(bytes);
         if instructions.is_empty() {
             return;
         }
         // the agent may have received another instance UID on this connection
-        let uid = addressee(bytes).unwrap_or(uid);
+        let uid = recipient(bytes).unwrap_or(uid);
         let node = server.proposer.node;
         for instruction in instructions {
             self.trace.note(
@@ -136,19 +136,21 @@ impl Oracle {
             );
         }
         let handle = self.handles.iter().find(|handle| handle.node == node);
-        let within_bound = handle.is_some_and(NodeHandle::is_within_bound);
+        let drift_in_bound = handle.is_some_and(NodeHandle::is_drift_in_bound);
         let state = self.state.lock();
-        one_owner::acted(&self.trace, server, uid, &state.fleet, within_bound);
+        one_owner::check_instruction(&self.trace, server, uid, &state.fleet, drift_in_bound);
     }
 
     /// Called when an agent has received an instruction.
-    pub fn received(&self, uid: InstanceUid, instruction: &Instruction) {
+    pub fn on_received(&self, uid: InstanceUid, instruction: &Instruction) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        state.terminal_once.received(&self.trace, uid, instruction);
+        state
+            .terminal_once
+            .on_received(&self.trace, uid, instruction);
         state
             .bad_change_contained
-            .received(&self.trace, uid, instruction);
+            .on_received(&self.trace, uid, instruction);
     }
 
     /// Called before an operator changes which agents a staged rollout may reach.
@@ -157,22 +159,22 @@ impl Oracle {
     }
 
     /// Called when the agent with this number has received a configuration.
-    pub fn offered(&self, number: usize, hash: &[u8]) {
+    pub fn on_offered(&self, number: usize, hash: &[u8]) {
         if let Some(stage) = self.state.lock().stage {
-            stage.offered(&self.trace, number, hash);
+            stage.on_offered(&self.trace, number, hash);
         }
     }
 
     /// Checks the agents after the cluster has recovered from a staged rollout that failed.
-    pub fn rolled_back(&self, agents: &[AgentState]) {
+    pub fn check_rollback(&self, agents: &[AgentState]) {
         if let Some(stage) = self.state.lock().stage {
-            stage.rolled_back(&self.trace, agents);
+            stage.check_rollback(&self.trace, agents);
         }
     }
 
     /// Returns the configurations that fail on every agent.
-    pub fn bad(&self) -> BTreeSet<Vec<u8>> {
-        self.state.lock().bad_change_contained.bad().clone()
+    pub fn bad_hashes(&self) -> BTreeSet<Vec<u8>> {
+        self.state.lock().bad_change_contained.bad_hashes().clone()
     }
 
     /// Marks a configuration as failing on every agent.
@@ -181,48 +183,50 @@ impl Oracle {
     }
 
     /// Called when the entry at this index is acknowledged to an operator.
-    pub fn acknowledged(&self, index: u64) {
+    pub fn check_durable(&self, index: u64) {
         let mut state = self.state.lock();
         state
             .acked_survives
-            .acknowledged(&self.trace, &self.handles, index);
+            .check_durable(&self.trace, &self.handles, index);
     }
 
     /// Called when the creation of data is acknowledged to an operator.
-    pub fn acked(&self, what: Acked) {
+    pub fn record_acked(&self, data: Acked) {
         let mut state = self.state.lock();
-        state.acked_survives.acked(what);
+        state.acked_survives.record_acked(data);
     }
 
     /// Called when an operator's call on a register has ended.
-    pub fn called(&self, call: Call) {
-        self.state.lock().reads_linearizable.called(call);
+    pub fn record_call(&self, call: Call) {
+        self.state.lock().reads_linearizable.record_call(call);
     }
 
     /// Called when the holder of the simulated lease has written an entry.
     pub fn wrote_under_lease(&self, node: NodeId, fence: Option<Fence>, index: u64) {
         if let Some(fence) = fence {
             let mut state = self.state.lock();
-            state.one_holder.wrote(&self.trace, node, fence, index);
+            state
+                .one_holder
+                .record_write(&self.trace, node, fence, index);
         }
     }
 
     /// Checks that at most one of the running nodes may act under the simulated lease. Called in every step.
     pub fn check_lease_holders<'a>(&self, running: impl Iterator<Item = &'a NodeHandle>) {
-        one_holder::inspect(
+        one_holder::check_holders(
             &self.trace,
-            running.filter(|handle| handle.is_within_bound()),
+            running.filter(|handle| handle.is_drift_in_bound()),
         );
     }
 
     /// Checks the sizes of a node's collections.
-    pub fn sizes(&self, sizes: &Sizes) {
+    pub fn check_sizes(&self, sizes: &Sizes) {
         bounded::check(&self.trace, sizes);
     }
 
     /// Checks that the rows on disk of a node cover its purged log entries.
-    pub fn purged(&self, node: NodeId, purged: u64, durable: u64) {
-        acked_survives::purged(&self.trace, node, purged, durable);
+    pub fn check_purge(&self, node: NodeId, purged: u64, durable: u64) {
+        acked_survives::check_purge(&self.trace, node, purged, durable);
     }
 
     /// Returns the newest fleet of any node.
@@ -231,47 +235,47 @@ impl Oracle {
     }
 
     /// Checks the fleets of all nodes after recovery.
-    pub fn at_end(&self, views: &[(NodeId, Arc<View>)]) {
+    pub fn check_at_end(&self, views: &[(NodeId, Arc<View>)]) {
         let state = self.state.lock();
-        replicas_agree::at_end(&self.trace, views);
-        state.acked_survives.at_end(&self.trace, views);
-        state.reads_linearizable.at_end(&self.trace);
+        replicas_agree::check_at_end(&self.trace, views);
+        state.acked_survives.check_at_end(&self.trace, views);
+        state.reads_linearizable.check_at_end(&self.trace);
     }
 }
 
 /// Records changes of sessions, health and deliveries in the trace, because they often explain a violation.
-fn note(changed: &RowChange<'_>) {
+fn trace_row_change(changed: &RowChange<'_>) {
     let trace = changed.trace;
     match (&changed.before, &changed.after) {
         (before, Some(Row::Delivery(after))) => {
-            let was = match before {
+            let previous = match before {
                 Some(Row::Delivery(before)) => Some(&before.state),
                 Some(_) | None => None,
             };
-            let by = after.sent_by.map(|(node, epoch, _)| (node.0, epoch.0));
+            let sender = after.sent_by.map(|(node, epoch, _)| (node.0, epoch.0));
             trace.note(
                 "fleet",
                 format_args!(
-                    "delivery {} of {}: {was:?} -> {:?} by {by:?}",
+                    "delivery {} of {}: {previous:?} -> {:?} by {sender:?}",
                     after.dispatch, after.agent, after.state
                 ),
             );
         }
         (before, Some(Row::Agent(after))) => {
-            let was = match before {
+            let previous = match before {
                 Some(Row::Agent(before)) => before.session,
                 Some(_) | None => None,
             };
-            if was != after.session {
-                let is = after.session.map(|s| (s.node.0, s.epoch.0, s.fence.0));
-                trace.note("fleet", format_args!("{} is owned by {is:?}", after.uid));
+            if previous != after.session {
+                let owner = after.session.map(|s| (s.node.0, s.epoch.0, s.fence.0));
+                trace.note("fleet", format_args!("{} is owned by {owner:?}", after.uid));
             }
             let health = after.health.as_ref().map(|h| (h.healthy, &*h.status));
-            let had = match before {
+            let previous_health = match before {
                 Some(Row::Agent(before)) => before.health.as_ref(),
                 Some(_) | None => None,
             };
-            if health != had.map(|h| (h.healthy, &*h.status)) {
+            if health != previous_health.map(|h| (h.healthy, &*h.status)) {
                 trace.note("fleet", format_args!("{} is {health:?}", after.uid));
             }
         }
@@ -280,7 +284,7 @@ fn note(changed: &RowChange<'_>) {
 }
 
 /// Returns the receiver of a server message.
-fn addressee(bytes: &[u8]) -> Option<InstanceUid> {
+fn recipient(bytes: &[u8]) -> Option<InstanceUid> {
     use ampora_proto::wire::ServerToAgent;
     use prost::Message;
     let message = ServerToAgent::decode(bytes.get(1..)?).ok()?;

@@ -1,16 +1,16 @@
 //! The invariant `no_early_expiry`: no lease ends while its holder may still act on it, regardless of the leader and
 //! of wall clocks.
 //!
-//! The check runs at the true time at which the first node applies the end of the lease, because another node could
-//! act from then on. It uses the clock of the holder, and only if the clocks are within the drift bound. A node that
-//! is switched off does not act. For a paused or suspended node, it checks what the node would do if it continued at
-//! this moment.
+//! The check runs at the moment when the first node applies the entry that ends the lease, because another node could
+//! act from then on. It uses the clock of the lease holder, and runs only if the clocks are within the drift bound. A
+//! node that is switched off does not act. For a paused or suspended node, it checks what the node would do if it
+//! continued at this moment.
 
 use ampora_raft::rows::Row;
 
 use super::RowChange;
 
-pub(super) fn changed(changed: &RowChange<'_>) {
+pub(super) fn on_row_changed(changed: &RowChange<'_>) {
     let (Some(Row::Node(before)), Some(Row::Node(after))) = (&changed.before, &changed.after)
     else {
         return;
@@ -26,7 +26,7 @@ pub(super) fn changed(changed: &RowChange<'_>) {
         .handles
         .iter()
         .find(|handle| handle.node == after.id);
-    let Some(handle) = handle.filter(|handle| handle.is_within_bound()) else {
+    let Some(handle) = handle.filter(|handle| handle.is_drift_in_bound()) else {
         return;
     };
     let may_act = handle.with(|process| {

@@ -1,10 +1,11 @@
 //! The invariant `one_holder`: at most one holder of a named lease acts at a time, as long as clocks stay within the
 //! drift bound.
 //!
-//! Regardless of clocks, a stale fence never writes.
+//! Regardless of clocks, a write with an outdated fence never takes effect. A *fence* is a number that increases with
+//! each new holder.
 //!
-//! The first part is checked in every step of true time, by asking all running nodes whether they may act. The second
-//! part is checked in the log: the fences of written entries never decrease.
+//! The first part is checked in every step of the simulation, by asking all running nodes whether they may act. The
+//! second part is checked in the log: the fences of written entries never decrease.
 
 use ampora_raft::ids::{Fence, NodeId};
 
@@ -18,16 +19,16 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn wrote(&mut self, trace: &Trace, node: NodeId, fence: Fence, index: u64) {
+    pub(super) fn record_write(&mut self, trace: &Trace, node: NodeId, fence: Fence, index: u64) {
         let before = self.writes.range(..index).next_back();
         let after = self.writes.range(index..).next();
-        let newer = before.filter(|(_, (held, _))| *held > fence);
-        let older = after.filter(|(_, (held, _))| *held < fence);
-        if let Some((other, (held, by))) = newer.or(older) {
+        let newer = before.filter(|(_, (other_fence, _))| *other_fence > fence);
+        let older = after.filter(|(_, (other_fence, _))| *other_fence < fence);
+        if let Some((other, (other_fence, other_node))) = newer.or(older) {
             trace.violation(
                 "one_holder",
                 format_args!(
-                    "n{node} wrote {index} under {fence}, n{by} wrote {other} under {held}"
+                    "n{node} wrote {index} under {fence}, n{other_node} wrote {other} under {other_fence}"
                 ),
             );
         }
@@ -36,7 +37,7 @@ impl Check {
 }
 
 /// Checks all running nodes at one moment.
-pub(super) fn inspect<'a>(trace: &Trace, running: impl Iterator<Item = &'a NodeHandle>) {
+pub(super) fn check_holders<'a>(trace: &Trace, running: impl Iterator<Item = &'a NodeHandle>) {
     let holders: Vec<_> = running
         .filter_map(|handle| {
             let lease = handle.with(|process| process.lease.clone())?;

@@ -1,13 +1,17 @@
-//! The invariant `one_owner`: at most one live owner acts for an agent, and a stale fence never takes effect.
+//! The invariant `one_owner`: at most one live node acts for an agent, and an operation with an outdated fence never
+//! takes effect.
+//!
+//! A *fence* is a number that increases with each new owner of an agent. An *epoch* is a number that increases each
+//! time a node registers.
 //!
 //! In the log, the fences of a session never decrease, and a batch takes effect only if its node epoch is live
 //! when the batch is applied.
 //!
-//! For messages to agents, the check runs at the true time of sending. The node must have a session and a valid
+//! For messages to agents, the check runs at the moment of sending. The node must have a session and a valid
 //! lease, and must not have applied an entry that ends the session. It does not matter whether another node has
 //! claimed the agent in an entry that this node has not applied yet. A stale owner may act for the rest of its lease,
-//! and the fence rejects its results. An epoch whose end is committed has no lease left if clocks are within the
-//! drift bound, even if the node has not applied the entry yet.
+//! and the fence rejects its results. Once the end of an epoch is committed, the node's lease must have expired, even
+//! if the node has not applied that entry yet. This holds only if clocks are within the drift bound.
 use std::collections::BTreeMap;
 
 use ampora::agents::server::AgentServer;
@@ -25,7 +29,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn changed(&mut self, changed: &RowChange<'_>) {
+    pub(super) fn on_row_changed(&mut self, changed: &RowChange<'_>) {
         if let Some(Row::Agent(agent)) = &changed.after
             && let Some(session) = agent.session
         {
@@ -55,22 +59,22 @@ impl Check {
 }
 
 /// Checks a request that a node sends to an agent. `newest` is the fleet of the node that has applied most entries.
-pub(super) fn acted(
+pub(super) fn check_instruction(
     trace: &Trace,
     server: &AgentServer,
     uid: InstanceUid,
     newest: &Fleet,
-    within_bound: bool,
+    drift_in_bound: bool,
 ) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let agent = server.registry.get(uid);
     let Some(fence) = agent.and_then(|agent| agent.fence()) else {
-        let why = format_args!("n{node} acts for {uid} without a session");
-        return trace.violation("one_owner", why);
+        let message = format_args!("n{node} acts for {uid} without a session");
+        return trace.violation("one_owner", message);
     };
     if !server.may_act() {
-        let why = format_args!("n{node} acts for {uid} past its lease");
-        return trace.violation("one_owner", why);
+        let message = format_args!("n{node} acts for {uid} past its lease");
+        return trace.violation("one_owner", message);
     }
     let local_view = server.consensus.view();
     let session = local_view
@@ -91,7 +95,7 @@ pub(super) fn acted(
     let live = newest
         .node(node)
         .is_some_and(|record| record.live && record.epoch == epoch);
-    if within_bound && !live {
+    if drift_in_bound && !live {
         trace.violation(
             "one_owner",
             format_args!("n{node} acts for {uid} in epoch {epoch}, whose end is committed"),

@@ -1,9 +1,9 @@
 //! The invariant `reads_linearizable`: consistent reads and compare-and-set writes behave as if there were only one
 //! copy of the data.
 //!
-//! Groups serve as registers. The revision of a group is the index of the entry that changed it, so every response
-//! contains its position in the total order. A general checker would have to search for such an order. Here, a
-//! history is linearizable exactly if all responses match the given order:
+//! Agent groups serve as registers, with the priority as the value. The revision of a group is the index of the entry
+//! that changed it, so every response contains its position in the total order. A general checker would have to search
+//! for such an order. Here, a history is linearizable exactly if all responses match the given order:
 //! 1. A revision has only one value.
 //! 2. A successful write directly follows the revision that it expected.
 //! 3. If call B starts after call A ends, B is not ordered before A. If B is a write, it is ordered after A.
@@ -24,7 +24,7 @@ pub enum Op {
         /// The expected revision.
         expected: u64,
     },
-    /// A rejected write. Like a read, it returns another revision, but no value.
+    /// A rejected write. It returns the current revision like a read, but no value.
     Refused,
 }
 
@@ -52,11 +52,11 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn called(&mut self, call: Call) {
+    pub(super) fn record_call(&mut self, call: Call) {
         self.calls.push(call);
     }
 
-    pub(super) fn at_end(&self, trace: &Trace) {
+    pub(super) fn check_at_end(&self, trace: &Trace) {
         let mut registers: BTreeMap<u64, Vec<Call>> = BTreeMap::new();
         for call in &self.calls {
             registers.entry(call.register).or_default().push(*call);
@@ -69,10 +69,10 @@ impl Check {
     }
 }
 
-fn report_violation(trace: &Trace, why: &str, call: &Call, other: &Call) {
+fn report_violation(trace: &Trace, reason: &str, call: &Call, other: &Call) {
     trace.violation(
         "reads_linearizable",
-        format_args!("{why}: {call:?} and {other:?}"),
+        format_args!("{reason}: {call:?} and {other:?}"),
     );
 }
 
@@ -139,8 +139,8 @@ mod tests {
     fn violations(calls: &[Call]) -> usize {
         let trace = Trace::new(None);
         let mut check = Check::default();
-        calls.iter().for_each(|call| check.called(*call));
-        check.at_end(&trace);
+        calls.iter().for_each(|call| check.record_call(*call));
+        check.check_at_end(&trace);
         trace.violations().len()
     }
 

@@ -14,7 +14,7 @@ const DOWNTIME_MAX_MS: u64 = 24 * 3_600_000;
 
 /// `confirmed_kept`: a member never takes part in Raft with a log that lacks entries which it has confirmed.
 ///
-/// This is checked just before a node starts its log, against the newest fleet of any node.
+/// This is checked just before a node starts its log, against the most recent replicated state of any node.
 pub(crate) fn confirmed_kept(trace: &Trace, fleet: &Fleet, node: NodeId, last_index: u64) {
     let confirmed = fleet.confirmed(node);
     if last_index < confirmed {

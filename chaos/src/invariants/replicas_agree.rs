@@ -1,4 +1,4 @@
-//! The invariant `replicas_agree`: all nodes have the same fleet at the same applied index.
+//! The invariant `replicas_agree`: all nodes have the same fleet (replicated state) at the same applied index.
 //!
 //! The check compares the changes of each entry instead of whole fleets. It detects the first difference at the entry
 //! that caused it, and its cost depends only on the size of the change. The digest contains the log ID, so different
@@ -22,7 +22,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn applied(&mut self, trace: &Trace, node: NodeId, change: &EntryChanges) -> u64 {
+    pub(super) fn on_applied(&mut self, trace: &Trace, node: NodeId, change: &EntryChanges) -> u64 {
         let digest = digest(change);
         let index = change.state.index();
         let (first_node, first_digest) = *self.digests.entry(index).or_insert((node, digest));
@@ -38,7 +38,7 @@ impl Check {
     }
 }
 
-pub(super) fn at_end(trace: &Trace, views: &[(NodeId, Arc<View>)]) {
+pub(super) fn check_at_end(trace: &Trace, views: &[(NodeId, Arc<View>)]) {
     for pair in views.windows(2) {
         let [(a, left), (b, right)] = pair else {
             continue;
@@ -56,6 +56,7 @@ pub(super) fn at_end(trace: &Trace, views: &[(NodeId, Arc<View>)]) {
 }
 
 fn digest(change: &EntryChanges) -> u64 {
+    // FNV-1a
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut feed = |bytes: &[u8]| {
         for byte in bytes {

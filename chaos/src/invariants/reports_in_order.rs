@@ -1,5 +1,5 @@
-//! The invariant `reports_in_order`: the fleet never contains an older state of an agent than the one that its owner
-//! proposed last.
+//! The invariant `reports_in_order`: the fleet never contains an older state of an agent than the state that the
+//! agent's node proposed last.
 //!
 //! Agents number their health reports in the status text, which the server does not interpret. The number in an
 //! agent's record may skip values, because reports are merged, but it never decreases from one entry to the next,
@@ -11,17 +11,17 @@ use ampora_raft::rows::Row;
 
 use super::RowChange;
 
-fn round(agent: &AgentRecord) -> Option<u64> {
+fn health_round(agent: &AgentRecord) -> Option<u64> {
     let status = &agent.health.as_ref()?.status;
     status.strip_prefix("round ")?.parse().ok()
 }
 
-pub(super) fn changed(changed: &RowChange<'_>) {
+pub(super) fn on_row_changed(changed: &RowChange<'_>) {
     let (Some(Row::Agent(before)), Some(Row::Agent(after))) = (&changed.before, &changed.after)
     else {
         return;
     };
-    if let (Some(previous), Some(current)) = (round(before), round(after))
+    if let (Some(previous), Some(current)) = (health_round(before), health_round(after))
         && current < previous
     {
         changed.trace.violation(

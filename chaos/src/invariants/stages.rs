@@ -2,7 +2,7 @@
 //!
 //! - `stage_contained`: no agent outside the opened stage receives the version.
 //! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout is resumed.
-//!   Its label follows the pause in the log, so this holds on nodes that are cut off too.
+//!   The entry that labels the agent follows the pause in the log, so this also holds on partitioned nodes.
 //! - `rollback_reaches_all`: after a rollback, every agent runs the settled version.
 
 use crate::clients::AgentState;
@@ -13,7 +13,7 @@ use crate::trace::Trace;
 pub struct StageBounds {
     /// The version that is rolled out.
     pub hash: [u8; 32],
-    /// The settled version.
+    /// The previous version, to which a rollback returns.
     pub settled: [u8; 32],
     /// Agents below this number are in the stage.
     pub covered: usize,
@@ -22,7 +22,7 @@ pub struct StageBounds {
 }
 
 impl StageBounds {
-    pub(super) fn offered(&self, trace: &Trace, number: usize, hash: &[u8]) {
+    pub(super) fn on_offered(&self, trace: &Trace, number: usize, hash: &[u8]) {
         if hash != self.hash {
             return;
         }
@@ -39,7 +39,7 @@ impl StageBounds {
         }
     }
 
-    pub(super) fn rolled_back(&self, trace: &Trace, agents: &[AgentState]) {
+    pub(super) fn check_rollback(&self, trace: &Trace, agents: &[AgentState]) {
         if let Some(number) = agents
             .iter()
             .position(|agent| agent.applied != self.settled)

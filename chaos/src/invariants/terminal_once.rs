@@ -1,5 +1,5 @@
-//! The invariant `terminal_once`: a delivery reaches exactly one final state, and an agent receives a restart or
-//! message at most once.
+//! The invariant `terminal_once`: a delivery (an operator's instruction for one agent) reaches exactly one final state,
+//! and an agent receives a restart or message at most once.
 //!
 //! In the log, no delivery leaves a final state or returns to the queue. Each custom message has unique content, so
 //! the check detects duplicates at the agent, and messages that arrive before their delivery was marked as sent. A
@@ -35,7 +35,7 @@ fn is_final(state: &DeliveryState) -> bool {
 }
 
 impl Check {
-    pub(super) fn changed(&mut self, changed: &RowChange<'_>) {
+    pub(super) fn on_row_changed(&mut self, changed: &RowChange<'_>) {
         let Some(Row::Delivery(after)) = &changed.after else {
             return;
         };
@@ -70,7 +70,12 @@ impl Check {
         }
     }
 
-    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
+    pub(super) fn on_received(
+        &mut self,
+        trace: &Trace,
+        uid: InstanceUid,
+        instruction: &Instruction,
+    ) {
         match instruction {
             Instruction::Offer(_) => {}
             Instruction::Restart => {

@@ -86,7 +86,7 @@ fn every_kind_of_value_is_converted_to_text() {
 #[test]
 fn name_type_and_version_are_derived_from_attributes() {
     let uid = InstanceUid::from_u128(7);
-    let summary_of = |pairs: &[(&str, &str)]| {
+    let identity_of = |pairs: &[(&str, &str)]| {
         let identifying_attributes = pairs.iter().map(|(k, v)| pair(k, text_value(v))).collect();
         let description = wire::AgentDescription {
             identifying_attributes,
@@ -94,9 +94,9 @@ fn name_type_and_version_are_derived_from_attributes() {
         };
         identity(&merged(&description), uid)
     };
-    assert_eq!(summary_of(&[]).name, uid.to_string());
-    assert_eq!(summary_of(&[("service.instance.id", "i")]).name, "i");
-    let all = summary_of(&[
+    assert_eq!(identity_of(&[]).name, uid.to_string());
+    assert_eq!(identity_of(&[("service.instance.id", "i")]).name, "i");
+    let complete = identity_of(&[
         ("service.instance.id", "i"),
         ("host.name", "h"),
         ("service.name", "t"),
@@ -104,14 +104,14 @@ fn name_type_and_version_are_derived_from_attributes() {
     ]);
     assert_eq!(
         (
-            all.name.as_str(),
-            all.agent_type.as_str(),
-            all.agent_version.as_str()
+            complete.name.as_str(),
+            complete.agent_type.as_str(),
+            complete.agent_version.as_str()
         ),
         ("h", "t", "v")
     );
     assert_eq!(
-        summary_of(&[("host.name", ""), ("service.instance.id", "i")]).name,
+        identity_of(&[("host.name", ""), ("service.instance.id", "i")]).name,
         "i"
     );
 }
@@ -132,7 +132,7 @@ fn the_fingerprint_distinguishes_keys_from_values() {
 /// C-108, C-109, C-110.
 #[test]
 fn health_omits_times_that_the_agent_did_not_report() {
-    let below = wire::ComponentHealth {
+    let child = wire::ComponentHealth {
         start_time_unix_nano: u64::MAX,
         status_time_unix_nano: 1_700_000_000_123_456_789,
         last_error: "late".to_owned(),
@@ -141,7 +141,7 @@ fn health_omits_times_that_the_agent_did_not_report() {
     let health = wire::ComponentHealth {
         healthy: true,
         status: "fine".to_owned(),
-        component_health_map: [("pipeline".to_owned(), below)].into(),
+        component_health_map: [("pipeline".to_owned(), child)].into(),
         attributes: vec![pair("k", text_value("v"))],
         ..Default::default()
     };
@@ -202,13 +202,13 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         .last()
         .unwrap();
     let bytes = health(deepest);
-    let show = move || {
+    let convert = move || {
         let message = wire::AgentToServer::decode(bytes.as_slice()).unwrap();
         health_json(&message.health.unwrap()).to_string().len()
     };
     let worker = std::thread::Builder::new()
         .stack_size(512 * 1024)
-        .spawn(show)
+        .spawn(convert)
         .unwrap();
     assert!(worker.join().unwrap() > deepest);
     assert!(wire::AgentToServer::decode(health(200).as_slice()).is_err());

@@ -15,7 +15,7 @@ fn file(name: &str, content_type: &str, body: &[u8]) -> File {
 fn files(list: &[(&str, &str, &[u8])]) -> Files {
     Files::new(
         list.iter()
-            .map(|(name, kind, body)| file(name, kind, body))
+            .map(|(name, content_type, body)| file(name, content_type, body))
             .collect(),
     )
     .unwrap()
@@ -36,8 +36,8 @@ const EXPECTED_HASH: &str = "953e239a6eea924f6c57b36fcc5dcc31735078bdc960cecc4f9
 #[test]
 fn every_part_of_a_file_affects_the_hash() {
     let base = hash(&files(&[("a", "x", b"1"), ("b", "x", b"2")]));
-    let same = hash(&files(&[("b", "x", b"2"), ("a", "x", b"1")]));
-    assert_eq!(base, same);
+    let reordered = hash(&files(&[("b", "x", b"2"), ("a", "x", b"1")]));
+    assert_eq!(base, reordered);
     for other in [
         files(&[("a", "x", b"2"), ("b", "x", b"1")]),
         files(&[("a", "x", b"1"), ("c", "x", b"2")]),
@@ -65,10 +65,10 @@ fn limits_are_exact() {
     assert!(name(NAME_BYTES_MAX).is_ok());
     assert_eq!(name(NAME_BYTES_MAX + 1), Err(FilesError::NameTooLong));
 
-    let kind = |bytes: usize| Files::new(vec![file("", &"n".repeat(bytes), b"")]);
-    assert!(kind(CONTENT_TYPE_BYTES_MAX).is_ok());
+    let content_type = |bytes: usize| Files::new(vec![file("", &"n".repeat(bytes), b"")]);
+    assert!(content_type(CONTENT_TYPE_BYTES_MAX).is_ok());
     assert_eq!(
-        kind(CONTENT_TYPE_BYTES_MAX + 1),
+        content_type(CONTENT_TYPE_BYTES_MAX + 1),
         Err(FilesError::ContentTypeTooLong)
     );
 }
@@ -94,6 +94,7 @@ fn truncated_extended_or_unsorted_bytes_are_not_canonical() {
         decode_files(Bytes::from(longer)),
         Err(FilesError::NotCanonical)
     );
+    // The header has 8 bytes and each file has 15, so this swaps the two files.
     let swapped = [&bytes[..8], &bytes[23..], &bytes[8..23]].concat();
     assert_eq!(
         decode_files(Bytes::from(swapped)),
@@ -104,7 +105,7 @@ fn truncated_extended_or_unsorted_bytes_are_not_canonical() {
 proptest! {
     #[test]
     fn files_survive_storage(list in prop::collection::btree_map(".{0,9}", (".{0,9}", prop::collection::vec(any::<u8>(), 0..40)), 0..6)) {
-        let files = Files::new(list.into_iter().map(|(name, (kind, body))| file(&name, &kind, &body)).collect()).unwrap();
+        let files = Files::new(list.into_iter().map(|(name, (content_type, body))| file(&name, &content_type, &body)).collect()).unwrap();
         let bytes = encode_files(&files);
         prop_assert!(bytes.len() <= ENCODED_BYTES_MAX);
         prop_assert_eq!(decode_files(bytes).unwrap(), files);

@@ -8,35 +8,36 @@ use bytes::Bytes;
 /// The key of field 1, length-delimited.
 const UID_KEY: u64 = 0x0A;
 
-/// Returns the last field 1 before the first invalid field, or no bytes if there is none.
+/// Returns the last value of field 1 (`instance_uid`) that precedes the first invalid field. Returns empty bytes if
+/// there is no such value.
 pub(super) fn uid(body: &Bytes) -> Bytes {
     let mut found = Bytes::new();
-    let mut at = 0;
+    let mut offset = 0;
     // Each iteration consumes at least the key's byte, so the length of the body bounds the loop.
-    while let Some((key, key_length)) = body.get(at..).and_then(varint) {
-        at += key_length;
-        let Some((start, end)) = field(body, at, key) else {
+    while let Some((key, key_length)) = body.get(offset..).and_then(varint) {
+        offset += key_length;
+        let Some((start, end)) = value_range(body, offset, key) else {
             break;
         };
         if key == UID_KEY {
             found = body.slice(start..end);
         }
-        at = end;
+        offset = end;
     }
     found
 }
 
 /// Returns the start and end of the value that follows `key`.
-fn field(body: &Bytes, at: usize, key: u64) -> Option<(usize, usize)> {
-    let rest = body.get(at..)?;
+fn value_range(body: &Bytes, offset: usize, key: u64) -> Option<(usize, usize)> {
+    let rest = body.get(offset..)?;
     let (start, length) = match key & 7 {
-        0 => (at, varint(rest)?.1),
-        1 => (at, 8),
+        0 => (offset, varint(rest)?.1),
+        1 => (offset, 8),
         2 => {
             let (length, prefix) = varint(rest)?;
-            (at + prefix, usize::try_from(length).ok()?)
+            (offset + prefix, usize::try_from(length).ok()?)
         }
-        5 => (at, 4),
+        5 => (offset, 4),
         _ => return None,
     };
     let end = start.checked_add(length)?;

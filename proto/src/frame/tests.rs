@@ -26,9 +26,9 @@ fn websocket(parts: &[&[u8]]) -> Result<Incoming, Box<Malformed>> {
 
 /// Checks for an error with this reason and uid. The reply contains nothing but a `BadRequest` (C-086, C-291).
 fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedReason, uid: &[u8]) {
-    let refused = result.unwrap_err();
-    assert_eq!(refused.reason, reason);
-    let mut reply = refused.reply;
+    let rejection = result.unwrap_err();
+    assert_eq!(rejection.reason, reason);
+    let mut reply = rejection.reply;
     assert_eq!(reply.instance_uid, uid);
     let error = reply.error_response.take().unwrap();
     assert_eq!(error.r#type(), wire::ServerErrorResponseType::BadRequest);
@@ -128,16 +128,17 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
 /// C-117, C-291, C-294.
 #[test]
 fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
-    let cut = [body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
+    // Field 5 (`health`) announces 127 bytes, but only one byte follows.
+    let truncated = [body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
     assert_rejected(
-        websocket(&[&[0x00], &cut]),
+        websocket(&[&[0x00], &truncated]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
     // health.last_error = 0xFF, which is not valid UTF-8.
-    let text = [body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
+    let invalid_utf8 = [body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
     assert_rejected(
-        websocket(&[&[0x00], &text]),
+        websocket(&[&[0x00], &invalid_utf8]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
@@ -354,13 +355,14 @@ proptest! {
     /// C-011, C-291: any input yields a message or an error reply that can be encoded.
     #[test]
     fn any_bytes_yield_a_message_or_an_error_reply(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-        if let Err(refused) = decode_websocket(Bytes::from(bytes)) {
-            let sent = encode_websocket(&refused.reply, None);
-            prop_assert_eq!(wire::ServerToAgent::decode(&sent[1..]), Ok(*refused.reply));
+        if let Err(rejection) = decode_websocket(Bytes::from(bytes)) {
+            let sent = encode_websocket(&rejection.reply, None);
+            prop_assert_eq!(wire::ServerToAgent::decode(&sent[1..]), Ok(*rejection.reply));
         }
     }
 
-    /// The same for messages with small errors.
+    /// A recorded message of 376 bytes that is corrupted in one byte and truncated also yields a message or an error
+    /// reply.
     #[test]
     fn damaged_messages_yield_a_message_or_an_error_reply(at in 0_usize..376, to in any::<u8>(), cut in 0_usize..376) {
         let vector = include_bytes!("../../tests/vectors/agent22-ws-in-01.bin");
@@ -369,7 +371,7 @@ proptest! {
         bytes.truncate(376 - cut / 4);
         match decode_websocket(Bytes::from(bytes)) {
             Ok(incoming) => prop_assert!(!incoming.uid.is_nil()),
-            Err(refused) => prop_assert!(refused.reply.error_response.is_some()),
+            Err(rejection) => prop_assert!(rejection.reply.error_response.is_some()),
         }
     }
 }

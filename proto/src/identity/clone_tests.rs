@@ -1,4 +1,4 @@
-//! Many agents with one uid, on sockets, polling, and on several nodes.
+//! Tests with many cloned agents that share one uid, over WebSocket, over HTTP polling, and on several nodes.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const HEARTBEAT_MS: u64 = 30_000;
 
-/// An agent that was started from an image.
+/// An agent that was started from a machine image, and so has the same uid as all other copies.
 #[derive(Debug)]
 struct ClonedAgent {
     node: usize,
@@ -16,18 +16,18 @@ struct ClonedAgent {
     has_own_uid: bool,
 }
 
-/// Nodes that pass the session between them as the server does.
+/// A model of three nodes that transfer the agent's session between them, as real servers do.
 #[derive(Debug, Default)]
-struct Site {
+struct TestCluster {
     holders: [Holder; 3],
     owner: Option<usize>,
     previous: Option<u64>,
     agents: Vec<ClonedAgent>,
-    suspicions: usize,
+    duplicate_warnings: usize,
     now_ms: u64,
 }
 
-impl Site {
+impl TestCluster {
     fn start(&mut self, node: usize, connection: ConnectionKey, fingerprint: u64) {
         self.agents.push(ClonedAgent {
             node,
@@ -39,11 +39,11 @@ impl Site {
         self.send(self.agents.len() - 1, true);
     }
 
-    fn send(&mut self, number: usize, is_described: bool) {
-        let agent = &mut self.agents[number];
+    fn send(&mut self, index: usize, has_description: bool) {
+        let agent = &mut self.agents[index];
         let sender = Sender {
             connection: agent.connection,
-            fingerprint: is_described.then_some(agent.fingerprint),
+            fingerprint: has_description.then_some(agent.fingerprint),
             sequence: agent.sequence,
             previous: self.previous,
         };
@@ -55,30 +55,34 @@ impl Site {
             return;
         }
         self.previous = Some(sender.sequence);
-        if let Some(before) = self.owner.replace(node).filter(|before| *before != node) {
-            self.holders[before].message(Sender::on(OTHER_NODE), self.now_ms);
-            self.holders[node].taken_from_elsewhere(self.now_ms);
+        if let Some(old_owner) = self
+            .owner
+            .replace(node)
+            .filter(|old_owner| *old_owner != node)
+        {
+            self.holders[old_owner].message(Sender::on(OTHER_NODE), self.now_ms);
+            self.holders[node].record_remote_takeover(self.now_ms);
         }
-        self.suspicions += usize::from(self.holders[node].take_suspicion());
+        self.duplicate_warnings += usize::from(self.holders[node].take_duplicate_warning());
         if self.holders[node].is_ambiguous() {
-            self.send(number, true);
+            self.send(index, true);
         }
     }
 
-    /// Lets agents send heartbeats in this order, and returns those that still use the shared uid.
-    fn run(&mut self, rounds: usize, order: &[usize]) -> Vec<usize> {
+    /// Sends `rounds` rounds of heartbeats in `order`. Returns the indices of the agents that still use the shared uid.
+    fn run_heartbeats(&mut self, rounds: usize, order: &[usize]) -> Vec<usize> {
         for _ in 0..rounds {
             self.now_ms += HEARTBEAT_MS;
-            for number in order {
-                if !self.agents[*number].has_own_uid {
-                    self.send(*number, false);
+            for index in order {
+                if !self.agents[*index].has_own_uid {
+                    self.send(*index, false);
                 }
             }
         }
         order
             .iter()
             .copied()
-            .filter(|number| !self.agents[*number].has_own_uid)
+            .filter(|index| !self.agents[*index].has_own_uid)
             .collect()
     }
 }
@@ -94,53 +98,53 @@ proptest! {
         starts in prop::collection::vec((0..3_usize, 0..3_u64), 8),
         same_description: bool,
     ) {
-        let mut site = Site::default();
+        let mut cluster = TestCluster::default();
         for (key, (node, pause_s)) in (1..).zip(&starts[..order.len()]) {
-            site.now_ms += pause_s * 1_000;
-            site.start(*node, ConnectionKey(key), if same_description { 0 } else { key });
+            cluster.now_ms += pause_s * 1_000;
+            cluster.start(*node, ConnectionKey(key), if same_description { 0 } else { key });
         }
-        prop_assert_eq!(site.run(6, &order), [0]);
+        prop_assert_eq!(cluster.run_heartbeats(6, &order), [0]);
     }
 
     #[test]
     fn only_the_first_polling_agent_keeps_the_uid(order in any_order()) {
-        let mut site = Site::default();
+        let mut cluster = TestCluster::default();
         for fingerprint in (1..).take(order.len()) {
-            site.start(0, POLLS, fingerprint);
+            cluster.start(0, POLLS, fingerprint);
         }
-        prop_assert_eq!(site.run(6, &order), [0]);
-        prop_assert_eq!(site.suspicions, 0);
+        prop_assert_eq!(cluster.run_heartbeats(6, &order), [0]);
+        prop_assert_eq!(cluster.duplicate_warnings, 0);
     }
 }
 
 #[test]
-fn more_clones_than_are_remembered_are_told_apart_in_later_rounds() {
-    let mut site = Site::default();
+fn clones_beyond_the_tracking_limit_get_new_uids_in_later_rounds() {
+    let mut cluster = TestCluster::default();
     for key in 1..=500 {
-        site.start(0, ConnectionKey(key), key);
+        cluster.start(0, ConnectionKey(key), key);
     }
-    assert_eq!(site.run(20, &Vec::from_iter(0..500)), [0]);
+    assert_eq!(cluster.run_heartbeats(20, &Vec::from_iter(0..500)), [0]);
 }
 
 #[test]
 fn polling_agents_with_equal_descriptions_are_reported_once() {
-    let mut site = Site::default();
-    site.start(0, POLLS, 7);
-    site.run(15, &[0]);
-    assert_eq!(site.suspicions, 0);
-    site.start(0, POLLS, 7);
-    assert_eq!(site.run(18, &[0, 1]), [0, 1]);
-    assert_eq!(site.suspicions, 1);
+    let mut cluster = TestCluster::default();
+    cluster.start(0, POLLS, 7);
+    cluster.run_heartbeats(15, &[0]);
+    assert_eq!(cluster.duplicate_warnings, 0);
+    cluster.start(0, POLLS, 7);
+    assert_eq!(cluster.run_heartbeats(18, &[0, 1]), [0, 1]);
+    assert_eq!(cluster.duplicate_warnings, 1);
 }
 
 #[test]
 fn a_process_that_completes_its_description_after_each_start_keeps_its_uid() {
-    let mut site = Site::default();
-    for run in 0..5 {
-        site.start(0, POLLS, 1);
-        assert!(!site.agents[run].has_own_uid);
-        site.agents[run].fingerprint = 2;
-        site.send(run, true);
-        assert_eq!(site.run(1, &[run]), [run]);
+    let mut cluster = TestCluster::default();
+    for index in 0..5 {
+        cluster.start(0, POLLS, 1);
+        assert!(!cluster.agents[index].has_own_uid);
+        cluster.agents[index].fingerprint = 2;
+        cluster.send(index, true);
+        assert_eq!(cluster.run_heartbeats(1, &[index]), [index]);
     }
 }

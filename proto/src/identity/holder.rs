@@ -10,7 +10,7 @@
 //! | a newcomer | by its socket or its `fp` | `NewUid` (C-276) |
 //! | the holder | `fp` is new and the sequence continues | `Serve`: the description changed |
 //! | the holder | `fp` is new and the sequence is broken | `Serve`, and the previous `fp` is displaced |
-//! | the holder | the same, with a displaced `fp`, within 60 s or with a higher number | `Serve`: it is alive |
+//! | the holder | broken sequence, displaced `fp`, within 60 s or with a higher number | `Serve`: that agent returned |
 //! | a displaced connection | both `fp` are known and differ | `Keep` |
 //! | a displaced connection | within 1 s of the takeover | `Bystander`: the message may have been in transit |
 //! | a displaced connection | later, the first time in 60 s | `Bystander` |
@@ -27,19 +27,20 @@ use crate::session::ConnectionKey;
 
 /// The connection key of all polls. Polling agents can only be told apart by their descriptions.
 pub const POLLS: ConnectionKey = ConnectionKey(0);
-/// The connection key that stands for any connection to another node.
+/// The connection key that represents any connection to another node.
 pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
 
-/// The limit for displaced agents of one uid, and for its newcomers. Further clones are found in later rounds.
+/// The maximum number of displaced agents, and of newcomers, per uid. Further clones are detected later.
 const REMEMBERED_MAX: usize = 128;
-/// How often an agent takes its uid back from other nodes before it yields. Two agents can both seem to be the first.
+/// How often an agent takes its uid back from other nodes before it yields. Without a limit, two agents that both
+/// appear to be first would take it from each other forever.
 const RECLAIMS_MAX: u8 = 3;
-/// After this many polls with a used sequence number, their senders are asked to describe themselves.
+/// After this many polls with a reused sequence number, their senders are asked to describe themselves.
 const REUSED_POLLS_THRESHOLD: u8 = 4;
-/// After this many polls with a used sequence number, the senders are assumed to have equal descriptions.
-const REUSED_REPORTED: u8 = 12;
+/// After this many polls with a reused sequence number, the senders are assumed to have equal descriptions.
+const REUSED_POLLS_WARNING: u8 = 12;
 /// Repeated polls within this time count once, because one agent may be retrying.
-const RETRIES_MS: u64 = 5_000;
+const RETRY_WINDOW_MS: u64 = 5_000;
 
 /// The action to take for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,14 +131,14 @@ struct Newcomer {
     fingerprint: Option<u64>,
 }
 
-/// The other users of a uid. They are forgotten after [`ALIAS_MS`] without a sign of any of them.
+/// The other agents that use a uid. They are forgotten once all of them have been inactive for [`ALIAS_MS`].
 #[derive(Debug, Default)]
 struct Contest {
     displaced: Vec<Displaced>,
     newcomers: Vec<Newcomer>,
     /// The seniority of the holder.
     seniority: Seniority,
-    /// Polls with a sequence number that was already used.
+    /// The number of polls whose sequence number was already used.
     reused: u8,
     /// Until this time, repetitions of the last number do not count as reused.
     retries_until_ms: u64,
@@ -210,7 +211,7 @@ impl Holder {
             .filter(|verdict| *verdict != Verdict::Bystander)
     }
 
-    /// Notes that a connection is closed. The next connection then does not take over from it.
+    /// Notes that a connection is closed. The next connection then gets the uid without a takeover.
     pub fn connection_gone(&mut self, connection: ConnectionKey) {
         if self.connection == Some(connection) {
             self.connection = None;
@@ -224,7 +225,7 @@ impl Holder {
 
     /// Notes that this node took the session from a live node. The agents here then count as late arrivals, unless that
     /// node had earlier taken the session from this node.
-    pub fn taken_from_elsewhere(&mut self, now_ms: u64) {
+    pub fn record_remote_takeover(&mut self, now_ms: u64) {
         if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
             return;
         }
@@ -253,25 +254,25 @@ impl Holder {
                         .displaced
                         .iter()
                         .any(|agent| agent.connection == POLLS)
-                    || (REUSED_POLLS_THRESHOLD..REUSED_REPORTED).contains(&contest.reused)
+                    || (REUSED_POLLS_THRESHOLD..REUSED_POLLS_WARNING).contains(&contest.reused)
             })
     }
 
-    /// Returns `true`, once in [`ALIAS_MS`], if polling agents with equal descriptions seem to share the uid.
-    pub fn take_suspicion(&mut self) -> bool {
+    /// Returns `true` if polling agents with equal descriptions seem to share the uid, at most once per [`ALIAS_MS`].
+    pub fn take_duplicate_warning(&mut self) -> bool {
         let Some(contest) = &mut self.contest else {
             return false;
         };
-        let is_due = contest.reused == REUSED_REPORTED;
+        let is_due = contest.reused == REUSED_POLLS_WARNING;
         contest.reused += u8::from(is_due);
         is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
     }
 
     fn expire_contest(&mut self, now_ms: u64) {
-        let is_over = |at_ms: u64| now_ms >= at_ms.saturating_add(ALIAS_MS);
-        self.contest.take_if(|contest| is_over(contest.at_ms));
+        let is_expired = |at_ms: u64| now_ms >= at_ms.saturating_add(ALIAS_MS);
+        self.contest.take_if(|contest| is_expired(contest.at_ms));
         if let Some(contest) = &mut self.contest {
-            contest.displaced.retain(|agent| !is_over(agent.at_ms));
+            contest.displaced.retain(|agent| !is_expired(agent.at_ms));
         }
     }
 
@@ -301,9 +302,9 @@ impl Holder {
 
     /// Makes the sender the holder. If the sequence continues, it is the same agent, with or without a description.
     fn hold(&mut self, sender: Sender) {
-        let kept = self.fingerprint.filter(|_| !sender.breaks_sequence());
+        let inherited = self.fingerprint.filter(|_| !sender.breaks_sequence());
         self.connection = Some(sender.connection);
-        self.fingerprint = sender.fingerprint.or(kept);
+        self.fingerprint = sender.fingerprint.or(inherited);
         self.sequence = sender.sequence;
         self.is_interrupted = false;
     }
@@ -340,7 +341,7 @@ impl Holder {
         let contest = self.contest.as_ref();
         let is_retry = Some(sender.sequence) == sender.previous
             && contest.is_some_and(|contest| now_ms < contest.retries_until_ms);
-        // A new process begins with 0 or 1.
+        // A new process starts at sequence number 0 or 1, so these numbers do not count as reused.
         if sender.connection == POLLS
             && sender.sequence > 1
             && Some(sender.sequence) <= sender.previous
@@ -348,7 +349,7 @@ impl Holder {
         {
             let since_ms = contest.map_or(now_ms, |contest| contest.at_ms);
             let contest = self.contest(since_ms);
-            contest.retries_until_ms = now_ms.saturating_add(RETRIES_MS);
+            contest.retries_until_ms = now_ms.saturating_add(RETRY_WINDOW_MS);
             contest.reused = contest.reused.saturating_add(1);
         }
         if sender.fingerprint.is_none() {
@@ -357,15 +358,15 @@ impl Holder {
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
         // Clones that started together use the same numbers, so one seems to continue the sequence of the other.
-        let in_step = self.find(|agent| {
+        let clone_index = self.find(|agent| {
             agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
         });
-        if is_other && (self.is_interrupted || sender.breaks_sequence() || in_step.is_some()) {
-            let alive = self.find(|agent| {
+        if is_other && (self.is_interrupted || sender.breaks_sequence() || clone_index.is_some()) {
+            let returning = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
             });
-            if let Some(position) = alive {
+            if let Some(position) = returning {
                 self.restore_holder(sender.connection, position, sender.connection, now_ms);
             } else {
                 self.displace(sender.connection, now_ms);
@@ -382,9 +383,9 @@ impl Holder {
 
     /// Handles a message from a connection that is not the holder.
     fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now_ms: u64) -> Verdict {
-        // The log has already given the session to the other node.
+        // Another node always takes over, because the replicated log has already assigned the session to it.
         if sender.connection != OTHER_NODE {
-            if differ(sender.fingerprint, self.fingerprint)
+            if are_different(sender.fingerprint, self.fingerprint)
                 && let Some(position) = self.find(|agent| {
                     agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms)
                 })
@@ -424,7 +425,7 @@ impl Holder {
             return Verdict::Bystander;
         };
         agent.fingerprint = fingerprint.or(agent.fingerprint);
-        if !differ(agent.fingerprint, previous_holder.fingerprint) {
+        if !are_different(agent.fingerprint, previous_holder.fingerprint) {
             if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
                 return Verdict::Bystander;
             }
@@ -460,14 +461,14 @@ impl Holder {
     ) -> Verdict {
         let previous_holder = self.as_displaced(holder, now_ms);
         let contest = self.contest(now_ms);
-        let mut later = contest.displaced.split_off(position).into_iter();
-        let Some(keeper) = later.next().map(|agent| Displaced {
+        let mut tail = contest.displaced.split_off(position).into_iter();
+        let Some(keeper) = tail.next().map(|agent| Displaced {
             connection,
             ..agent
         }) else {
             return Verdict::Bystander;
         };
-        for agent in later {
+        for agent in tail {
             contest.require_new_uid(&agent, &keeper);
         }
         let fingerprint = contest.require_new_uid(&previous_holder, &keeper);
@@ -493,6 +494,6 @@ fn is_recent(at_ms: u64, now_ms: u64) -> bool {
 }
 
 /// Returns `true` if both fingerprints are known and differ.
-fn differ(one: Option<u64>, other: Option<u64>) -> bool {
+fn are_different(one: Option<u64>, other: Option<u64>) -> bool {
     one.is_some() && other.is_some() && one != other
 }

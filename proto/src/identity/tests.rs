@@ -1,4 +1,4 @@
-//! Aliases, and each row of the verdict table.
+//! Tests of uid aliases, and of each row of the decision table in the documentation of the `holder` module.
 
 use proptest::prelude::*;
 
@@ -7,8 +7,8 @@ use super::*;
 const A: ConnectionKey = ConnectionKey(1);
 const B: ConnectionKey = ConnectionKey(2);
 const C: ConnectionKey = ConnectionKey(3);
-const RED: Option<u64> = Some(100);
-const BLUE: Option<u64> = Some(200);
+const FINGERPRINT_A: Option<u64> = Some(100);
+const FINGERPRINT_B: Option<u64> = Some(200);
 
 fn uid(number: u128) -> InstanceUid {
     InstanceUid::from_u128(number)
@@ -34,7 +34,8 @@ fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sende
     }
 }
 
-fn check(holder: &mut Holder, steps: &[(u64, Sender, Verdict)]) {
+/// Passes each step `(time in ms, sender, expected verdict)` to the holder and checks the verdict.
+fn assert_verdicts(holder: &mut Holder, steps: &[(u64, Sender, Verdict)]) {
     for (number, (at_ms, sender, expected)) in steps.iter().enumerate() {
         assert_eq!(holder.message(*sender, *at_ms), *expected, "step {number}");
     }
@@ -101,23 +102,27 @@ fn the_least_recently_used_alias_is_removed_first() {
     aliases.issue(&[Scope::Anywhere], uid(2), uid(12), 1);
     aliases.resolve(A, uid(1), 2);
     aliases.issue(&[Scope::Anywhere], uid(3), uid(13), 3);
-    let left: Vec<_> = (1..=3)
+    let is_present: Vec<_> = (1..=3)
         .map(|n| aliases.resolve(A, uid(n), 4).is_some())
         .collect();
-    assert_eq!((aliases.len(), left), (2, vec![true, false, true]));
+    assert_eq!((aliases.len(), is_present), (2, vec![true, false, true]));
 }
 
 /// C-272: a reconnect over a half-open connection never changes the uid.
 #[test]
 fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (9, in_sequence(A, None), Verdict::Serve),
             (10, in_sequence(B, None), Verdict::TakeOver { displaced: A }),
-            (20, in_sequence(C, RED), Verdict::TakeOver { displaced: B }),
+            (
+                20,
+                in_sequence(C, FINGERPRINT_A),
+                Verdict::TakeOver { displaced: B },
+            ),
             (
                 ALIAS_MS + 20,
                 out_of_sequence(A, None),
@@ -131,28 +136,30 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
 #[test]
 fn a_live_first_agent_with_another_description_keeps_the_uid() {
     let mut holder = Holder::default();
-    let kept = Verdict::Keep {
+    let first_agent_keeps_uid = Verdict::Keep {
         newcomer: B,
-        fingerprint: BLUE,
+        fingerprint: FINGERPRINT_B,
     };
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10,
-                out_of_sequence(B, BLUE),
+                out_of_sequence(B, FINGERPRINT_B),
                 Verdict::TakeOver { displaced: A },
             ),
-            (11, out_of_sequence(A, None), kept),
+            (11, out_of_sequence(A, None), first_agent_keeps_uid),
             (12, in_sequence(A, None), Verdict::Serve),
             // The second agent reconnects before it has adopted its new uid.
             (
                 500_000,
-                out_of_sequence(C, BLUE),
-                Verdict::NewUid { fingerprint: BLUE },
+                out_of_sequence(C, FINGERPRINT_B),
+                Verdict::NewUid {
+                    fingerprint: FINGERPRINT_B,
+                },
             ),
-            (500_001, in_sequence(A, RED), Verdict::Serve),
+            (500_001, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
         ],
     );
     assert_eq!(holder.connection(), Some(A));
@@ -162,21 +169,21 @@ fn a_live_first_agent_with_another_description_keeps_the_uid() {
 #[test]
 fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10,
-                out_of_sequence(B, BLUE),
+                out_of_sequence(B, FINGERPRINT_B),
                 Verdict::TakeOver { displaced: A },
             ),
             (
                 20,
-                out_of_sequence(C, RED),
+                out_of_sequence(C, FINGERPRINT_A),
                 Verdict::Keep {
                     newcomer: B,
-                    fingerprint: BLUE,
+                    fingerprint: FINGERPRINT_B,
                 },
             ),
         ],
@@ -185,38 +192,38 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
 
 /// A cloned machine: two live sockets with the same description.
 #[test]
-fn with_equal_descriptions_two_signs_of_life_within_a_minute_decide() {
+fn an_identical_displaced_agent_regains_the_uid_with_two_messages_in_a_minute() {
     let mut holder = Holder::default();
-    let kept = Verdict::Keep {
+    let first_agent_keeps_uid = Verdict::Keep {
         newcomer: B,
         fingerprint: None,
     };
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10_000,
-                out_of_sequence(B, RED),
+                out_of_sequence(B, FINGERPRINT_A),
                 Verdict::TakeOver { displaced: A },
             ),
             (10_999, out_of_sequence(A, None), Verdict::Bystander),
             (11_000, out_of_sequence(A, None), Verdict::Bystander),
-            (69_999, out_of_sequence(A, None), kept),
+            (69_999, out_of_sequence(A, None), first_agent_keeps_uid),
         ],
     );
 }
 
 #[test]
-fn two_signs_of_life_more_than_a_minute_apart_decide_nothing() {
+fn two_messages_more_than_a_minute_apart_do_not_regain_the_uid() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10_000,
-                out_of_sequence(B, RED),
+                out_of_sequence(B, FINGERPRINT_A),
                 Verdict::TakeOver { displaced: A },
             ),
             (60_000, out_of_sequence(A, None), Verdict::Bystander),
@@ -228,10 +235,10 @@ fn two_signs_of_life_more_than_a_minute_apart_decide_nothing() {
 #[test]
 fn pongs_on_the_displaced_socket_count_as_messages() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10_000,
                 out_of_sequence(B, None),
@@ -254,13 +261,13 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
 #[test]
 fn a_contested_uid_moves_at_most_every_five_seconds() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 10_000,
-                out_of_sequence(B, RED),
+                out_of_sequence(B, FINGERPRINT_A),
                 Verdict::TakeOver { displaced: A },
             ),
             (11_000, out_of_sequence(A, None), Verdict::Bystander),
@@ -278,38 +285,45 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
 #[test]
 fn a_closed_connection_is_not_displaced() {
     let mut holder = Holder::default();
-    check(&mut holder, &[(0, out_of_sequence(A, RED), Verdict::Serve)]);
-    holder.connection_gone(A);
-    check(
+    assert_verdicts(
         &mut holder,
-        &[(1, out_of_sequence(B, BLUE), Verdict::Serve)],
+        &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)],
+    );
+    holder.connection_gone(A);
+    assert_verdicts(
+        &mut holder,
+        &[(1, out_of_sequence(B, FINGERPRINT_B), Verdict::Serve)],
     );
     holder.connection_gone(A);
     assert_eq!(holder.connection(), Some(B));
 }
 
-/// C-276: over HTTP, all polls of a uid have the same key.
+/// C-276: over HTTP, all polls of a uid have the same connection key, so only descriptions distinguish the agents.
 #[test]
 fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
-            (10_000, out_of_sequence(A, BLUE), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (10_000, out_of_sequence(A, FINGERPRINT_B), Verdict::Serve),
             (20_000, out_of_sequence(A, None), Verdict::Serve),
-            (20_001, out_of_sequence(A, RED), Verdict::Serve),
+            (20_001, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (
                 30_000,
-                out_of_sequence(A, BLUE),
-                Verdict::NewUid { fingerprint: BLUE },
+                out_of_sequence(A, FINGERPRINT_B),
+                Verdict::NewUid {
+                    fingerprint: FINGERPRINT_B,
+                },
             ),
             (
                 31_000,
-                out_of_sequence(A, BLUE),
-                Verdict::NewUid { fingerprint: BLUE },
+                out_of_sequence(A, FINGERPRINT_B),
+                Verdict::NewUid {
+                    fingerprint: FINGERPRINT_B,
+                },
             ),
-            (40_000, in_sequence(A, RED), Verdict::Serve),
+            (40_000, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
         ],
     );
 }
@@ -317,8 +331,14 @@ fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
 #[test]
 fn a_description_can_change_repeatedly_while_the_sequence_continues() {
     let mut holder = Holder::default();
-    check(&mut holder, &[(0, out_of_sequence(A, RED), Verdict::Serve)]);
-    for (step, fingerprint) in [BLUE, RED, BLUE, RED].into_iter().enumerate() {
+    assert_verdicts(
+        &mut holder,
+        &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)],
+    );
+    for (step, fingerprint) in [FINGERPRINT_B, FINGERPRINT_A, FINGERPRINT_B, FINGERPRINT_A]
+        .into_iter()
+        .enumerate()
+    {
         let now_ms = u64::try_from(step).unwrap();
         assert_eq!(
             holder.message(in_sequence(A, fingerprint), now_ms),
@@ -330,14 +350,14 @@ fn a_description_can_change_repeatedly_while_the_sequence_continues() {
 #[test]
 fn a_restart_with_another_description_is_not_a_conflict() {
     let mut holder = Holder::default();
-    check(
+    assert_verdicts(
         &mut holder,
         &[
-            (0, out_of_sequence(A, RED), Verdict::Serve),
-            (10_000, out_of_sequence(A, BLUE), Verdict::Serve),
-            (70_000, out_of_sequence(A, RED), Verdict::Serve),
-            (80_000, in_sequence(A, RED), Verdict::Serve),
-            (90_000, in_sequence(A, BLUE), Verdict::Serve),
+            (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (10_000, out_of_sequence(A, FINGERPRINT_B), Verdict::Serve),
+            (70_000, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (80_000, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
+            (90_000, in_sequence(A, FINGERPRINT_B), Verdict::Serve),
         ],
     );
 }
@@ -352,7 +372,7 @@ proptest! {
         for (pause_ms, reconnects, described) in steps {
             now_ms += pause_ms;
             key += u64::from(reconnects);
-            let fingerprint = if described { RED } else { None };
+            let fingerprint = if described { FINGERPRINT_A } else { None };
             let sender = Sender { connection: ConnectionKey(key), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
             let verdict = holder.message(sender, now_ms);
             prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);

@@ -1,6 +1,6 @@
-//! The session's inputs from the fleet: the desired configuration and operators' instructions.
+//! Passes the desired configuration and operators' instructions (restart, push, custom message) to a session.
 //!
-//! These functions only queue. Call [`Session::next_push`] to send.
+//! These functions send nothing. Call [`Session::next_push`] afterwards to get the messages to send.
 
 use super::Session;
 use super::outgoing::SessionEvent;
@@ -69,8 +69,8 @@ impl Session {
         message: wire::CustomMessage,
     ) -> Result<(), InstructionError> {
         let announced = self.custom_capabilities.as_ref();
-        let is_known = announced.is_some_and(|names| names.contains(&message.capability));
-        if !is_known && !self.has_more_custom_capabilities {
+        let is_announced = announced.is_some_and(|names| names.contains(&message.capability));
+        if !is_announced && !self.has_more_custom_capabilities {
             return Err(InstructionError::Unsupported);
         }
         self.instructions
@@ -94,8 +94,8 @@ impl Session {
 
     /// Ends the session on this node and all waiting instructions.
     ///
-    /// `moved` means that the agent connected to another node. A restarted agent may do so too, so a move confirms
-    /// the restarts that were written.
+    /// `moved` means that the agent connected to another node. An agent may reconnect to any node after a restart, so a
+    /// move counts as confirmation of the restart commands that were already sent.
     pub fn abandon_instructions(&mut self, moved: bool) -> Vec<SessionEvent> {
         self.owned = false;
         self.attached &= !moved;

@@ -1,7 +1,7 @@
 //! The protocol state machine for one agent.
 //!
-//! Each message goes in with the current time, and exactly one reply comes out. Side effects are returned as data.
-//! The caller provides the time, the ownership of the agent and its desired configuration.
+//! The session takes each message with the current time, and returns exactly one reply. Side effects are returned as
+//! data. The caller provides the time, the ownership of the agent and its desired configuration.
 //!
 //! ```text
 //! message ─▶ handle_message ─▶ reply · report · events          set_owned, set_desired, restart,
@@ -55,7 +55,7 @@ pub enum Transport {
     Http,
 }
 
-/// The circumstances in which a message arrived.
+/// The time and connection of a message, and the services of the node that are needed to process it.
 pub struct MessageContext<'a> {
     /// The node's monotonic clock, in milliseconds.
     pub now_ms: u64,
@@ -89,23 +89,23 @@ pub struct Session {
     /// The full state was requested, and the request still has to be pushed.
     full_state_due: bool,
     /// Digest of the component hash whose list was requested on this connection (C-257).
-    components_asked: Option<u64>,
+    requested_components: Option<u64>,
     /// Capabilities for custom messages that the agent announced. Most agents announce none.
     #[expect(
         clippy::box_collection,
-        reason = "eight bytes of an idle session, not twenty-four"
+        reason = "the box takes 8 bytes per session instead of 24"
     )]
     custom_capabilities: Option<Box<Vec<String>>>,
     has_more_custom_capabilities: bool,
     /// The agent's error text while it is unhealthy; otherwise `None`.
     #[expect(
         clippy::box_collection,
-        reason = "eight bytes of a healthy session, not twenty-four"
+        reason = "the box takes 8 bytes per session instead of 24"
     )]
     unhealthy: Option<Box<String>>,
-    stream: SequenceTracker,
+    sequence: SequenceTracker,
     offers: OfferState,
-    /// Waiting and watched instructions. Most agents never have any.
+    /// Instructions that are queued or await their result. Most agents never have any.
     instructions: Option<Box<InstructionQueue>>,
 }
 
@@ -121,11 +121,11 @@ impl Session {
             owned: false,
             full_state_due: false,
             reply_offered: false,
-            components_asked: None,
-            custom_capabilities: boxed(&stored.custom_capabilities),
+            requested_components: None,
+            custom_capabilities: box_if_not_empty(&stored.custom_capabilities),
             has_more_custom_capabilities: stored.has_more_custom_capabilities,
             unhealthy: stored.unhealthy.clone().map(Box::new),
-            stream: SequenceTracker::new(stored),
+            sequence: SequenceTracker::new(stored),
             offers: OfferState::new(stored),
             instructions: None,
         }
@@ -155,19 +155,19 @@ impl Session {
             message.capabilities = 0;
         }
         let complete = report::is_complete(&message, self.capabilities);
-        let last = self.stream.last();
+        let last = self.sequence.last();
         let step = self
-            .stream
+            .sequence
             .step(message.sequence_num, digest, described, complete);
         if step == SequenceStep::Gap {
             events.push(SessionEvent::GapSeen);
         }
-        let went_backwards = last.is_some_and(|last| message.sequence_num <= last);
-        if step == SequenceStep::Restart || step == SequenceStep::Gap && went_backwards {
+        let is_lower_or_equal = last.is_some_and(|last| message.sequence_num <= last);
+        if step == SequenceStep::Restart || step == SequenceStep::Gap && is_lower_or_equal {
             self.offers.process_restarted(self.recipient());
-            let reports = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
-            if described && reports && self.offers.has_report() {
-                // If a new process mentions no configuration, it has none.
+            let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
+            if described && reports_status && self.offers.has_report() {
+                // A restarted agent that omits its configuration status has no configuration.
                 message.remote_config_status.get_or_insert_default();
             }
         }
@@ -181,7 +181,7 @@ impl Session {
         let instance_uid = std::mem::take(&mut message.instance_uid);
         let goodbye = message.agent_disconnect.is_some();
         let repeated = step == SequenceStep::Repeat;
-        let components = self.wants_components(&message, context);
+        let components = self.components_to_request(&message, context);
         let report = if repeated {
             None
         } else {
@@ -219,11 +219,11 @@ impl Session {
                 marks: vec![id],
             });
         }
-        if std::mem::take(&mut self.full_state_due) && self.stream.needs_full_state() {
+        if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
         let hash = self.take_offer(now_ms)?;
-        let marks = self.mark_pushes(hash, now_ms);
+        let marks = self.attach_pushes(hash, now_ms);
         Some(Outgoing {
             message: outgoing::ack(uid),
             offer: Some(hash),
@@ -234,7 +234,7 @@ impl Session {
     /// Requests a needed full state through [`Self::next_push`]. Returns `false` if it was already requested or is
     /// not allowed.
     pub fn push_full_state(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
-        let is_requested = self.can_push() && self.stream.request_full_state(now_ms, allowed);
+        let is_requested = self.can_push() && self.sequence.request_full_state(now_ms, allowed);
         self.full_state_due |= is_requested;
         is_requested
     }
@@ -246,7 +246,7 @@ impl Session {
 
     /// Requests the full state with the next reply, because data that the agent sent was lost.
     pub fn request_full_state(&mut self) {
-        self.stream.need_full_state();
+        self.sequence.need_full_state();
     }
 
     /// Notes that an offer was omitted because it exceeds the outbound limit. This hash is not offered again.
@@ -283,10 +283,10 @@ impl Session {
     /// When to call [`Self::handle_timeout`] and then [`Self::next_push`]. A time in the past means immediately.
     pub fn poll_timeout(&self) -> Option<u64> {
         let instructions = self.instructions.as_ref();
-        let forced = instructions.is_some_and(|queue| queue.has_pushes());
+        let has_push = instructions.is_some_and(|queue| queue.has_pushes());
         let instructions = instructions.and_then(|queue| queue.next_deadline_ms());
         let offer = if self.can_push() {
-            self.offers.due_at_ms(self.recipient(), forced)
+            self.offers.due_at_ms(self.recipient(), has_push)
         } else {
             None
         };
@@ -297,8 +297,8 @@ impl Session {
     pub fn handle_timeout(&mut self, now_ms: u64) -> Vec<SessionEvent> {
         let mut events = Vec::new();
         if let Some(instructions) = &mut self.instructions {
-            let reports = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
-            let in_use = |hash| !reports || self.offers.is_in_use(hash);
+            let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
+            let in_use = |hash| !reports_status || self.offers.is_in_use(hash);
             instructions.expire(now_ms, in_use, self.unhealthy.as_deref());
         }
         self.drain_events(&mut events);
@@ -307,7 +307,7 @@ impl Session {
 
     /// The last sequence number received. The next session continues from it after a clean end.
     pub fn last_sequence(&self) -> Option<u64> {
-        self.stream.last()
+        self.sequence.last()
     }
 
     /// The uid that the agent uses in its messages.
@@ -325,7 +325,7 @@ impl Session {
         self.connection.filter(|_| self.attached)
     }
 
-    /// Returns `true` if no instruction is waiting or watched.
+    /// Returns `true` if no instruction is queued or awaits its result.
     pub fn is_idle(&self) -> bool {
         self.instructions.is_none()
     }
@@ -341,7 +341,7 @@ impl Session {
         self.transport = context.transport;
         let changed = before != self.connection;
         if changed {
-            self.components_asked = None;
+            self.requested_components = None;
             self.full_state_due = false;
             self.offers.connection_lost();
             if let Some(instructions) = &mut self.instructions {
@@ -368,16 +368,17 @@ impl Session {
         events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
         let now_ms = context.now_ms;
-        let live = self.owned && self.attached;
-        let command_first = live && self.transport == Transport::Http && context.new_uid.is_none();
-        if command_first && let Some(command) = self.next_command(&uid, now_ms) {
+        let may_instruct = self.owned && self.attached;
+        let reply_may_instruct =
+            may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
+        if reply_may_instruct && let Some(command) = self.next_command(&uid, now_ms) {
             self.reply_offered = false;
             return command;
         }
         let mut message = outgoing::ack(uid);
         if self.attached
             && self
-                .stream
+                .sequence
                 .request_full_state(now_ms, context.full_state_allowed)
         {
             message.flags |= outgoing::REPORT_FULL_STATE;
@@ -387,18 +388,18 @@ impl Session {
         {
             // The full state includes the component list (C-260).
             message.flags |= outgoing::REPORT_AVAILABLE_COMPONENTS;
-            self.components_asked = Some(digest);
+            self.requested_components = Some(digest);
             events.push(SessionEvent::ComponentsRequested);
         }
         message.agent_identification = context.new_uid.map(|new_uid| wire::AgentIdentification {
             new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()),
         });
         let mut marks = Vec::new();
-        if command_first && let Some((id, custom)) = self.next_custom_message() {
+        if reply_may_instruct && let Some((id, custom)) = self.next_custom_message() {
             message.custom_message = Some(custom);
             marks.push(id);
         }
-        let offer = if !live {
+        let offer = if !may_instruct {
             None
         } else if repeated && self.reply_offered {
             self.offers.repeat()
@@ -407,7 +408,7 @@ impl Session {
         };
         self.reply_offered = offer.is_some();
         if let Some(hash) = offer {
-            marks.extend(self.mark_pushes(hash, now_ms));
+            marks.extend(self.attach_pushes(hash, now_ms));
         }
         Outgoing {
             message,
@@ -438,11 +439,11 @@ impl Session {
     }
 
     fn take_offer(&mut self, now_ms: u64) -> Option<[u8; 32]> {
-        let forced = self
+        let has_push = self
             .instructions
             .as_ref()
             .is_some_and(|queue| queue.has_pushes());
-        self.offers.take(now_ms, self.recipient(), forced)
+        self.offers.take(now_ms, self.recipient(), has_push)
     }
 
     fn recipient(&self) -> Recipient {
@@ -452,9 +453,9 @@ impl Session {
         }
     }
 
-    fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+    fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
         match &mut self.instructions {
-            Some(instructions) => instructions.mark_pushes(hash, now_ms),
+            Some(instructions) => instructions.attach_pushes(hash, now_ms),
             None => Vec::new(),
         }
     }
@@ -471,7 +472,7 @@ impl Session {
 }
 
 #[expect(clippy::box_collection, reason = "see `Session::custom_capabilities`")]
-fn boxed(names: &[String]) -> Option<Box<Vec<String>>> {
+fn box_if_not_empty(names: &[String]) -> Option<Box<Vec<String>>> {
     (!names.is_empty()).then(|| Box::new(names.to_vec()))
 }
 

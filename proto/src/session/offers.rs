@@ -1,4 +1,5 @@
-//! Decides which remote configuration to offer to an agent, and when. It works on hashes only.
+//! Decides which remote configuration to offer to an agent, and when. Configurations are identified by their hashes;
+//! the module never reads their content.
 //!
 //! The desired configuration is offered unless the agent reported its hash last (C-122), the hash failed on the agent
 //! (C-131), or it was already offered. An offer is repeated only in these cases:
@@ -22,17 +23,18 @@ use super::{StoredState, Transport};
 use crate::capabilities::agent;
 use crate::wire;
 
-/// How long to wait for a status before an offer is repeated. Ten times what a supervisor needs to apply a
-/// configuration.
+/// How long to wait for a status before an offer is repeated. This is ten times as long as a supervisor needs to apply
+/// a configuration.
 pub const OFFER_RETRY_FIRST_MS: u64 = 60_000;
-/// The delay doubles up to this limit.
+/// The delay between repeated offers doubles up to this limit.
 pub const OFFER_RETRY_MAX_MS: u64 = 3_600_000;
 
-/// The first delay for polling agents. They report with their next request, so a missing status means a lost reply.
+/// The first retry delay for polling agents. They report a status with their next request, so a missing status means
+/// that the reply with the offer was lost.
 pub const OFFER_RETRY_POLL_MS: u64 = 10_000;
-/// The first delay for polling agents that do not report.
+/// The first retry delay for polling agents that cannot report a configuration status.
 const OFFER_RETRY_UNREPORTED_MS: u64 = 30_000;
-/// How often one hash is offered to a polling agent that does not report.
+/// How many times one hash is offered to a polling agent that cannot report a configuration status.
 const UNREPORTED_TRIES_MAX: u8 = 3;
 /// How long an agent must be healthy after a failure before the configuration is offered once more.
 ///
@@ -50,7 +52,7 @@ pub(super) struct Recipient {
 }
 
 impl Recipient {
-    fn reports(self) -> bool {
+    fn reports_status(self) -> bool {
         self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0
     }
 }
@@ -58,14 +60,14 @@ impl Recipient {
 /// State of the single retry after a failure.
 ///
 /// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although the
-/// collector runs. When it is offered the same hash again, it reports APPLIED. It does the same for a crashing
-/// collector, so the retry waits until the agent is healthy.
+/// collector runs. When it is offered the same hash again, it reports APPLIED. However, it also reports APPLIED for a
+/// crashing collector, so the retry waits until the agent is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recovery {
     /// The agent has not been healthy since the failure.
-    Awaited,
+    Pending,
     /// The agent has been healthy since this time, in milliseconds.
-    Since(u64),
+    HealthySince(u64),
     /// The retry was made.
     Retried,
 }
@@ -82,7 +84,7 @@ enum ReportedHash {
 }
 
 impl ReportedHash {
-    fn of(bytes: &[u8]) -> Self {
+    fn from_bytes(bytes: &[u8]) -> Self {
         match <[u8; 32]>::try_from(bytes) {
             Ok(hash) => Self::Hash(hash),
             Err(_) if bytes.is_empty() => Self::Nothing,
@@ -99,10 +101,10 @@ struct FailedConfig {
 }
 
 impl FailedConfig {
-    fn of(hash: [u8; 32]) -> Box<Self> {
+    fn new(hash: [u8; 32]) -> Box<Self> {
         Box::new(Self {
             hash,
-            recovery: Recovery::Awaited,
+            recovery: Recovery::Pending,
         })
     }
 }
@@ -159,10 +161,10 @@ impl OfferState {
             reported: stored
                 .reported_hash
                 .as_deref()
-                .map_or(ReportedHash::Nothing, ReportedHash::of),
+                .map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
             reported_failed: stored.status == wire::RemoteConfigStatuses::Failed,
             reported_applying: stored.status == wire::RemoteConfigStatuses::Applying,
-            failure: stored.failed_hash.map(FailedConfig::of),
+            failure: stored.failed_hash.map(FailedConfig::new),
             offered,
             discarded: None,
         }
@@ -196,7 +198,7 @@ impl OfferState {
         let state = status.status();
         let applying_hash = self.reported_applying.then_some(self.reported);
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
-        self.reported = ReportedHash::of(&status.last_remote_config_hash);
+        self.reported = ReportedHash::from_bytes(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
         let applied = state == wire::RemoteConfigStatuses::Applied;
         let offered_hash = self.offered.map(|offered| ReportedHash::Hash(offered.hash));
@@ -222,7 +224,7 @@ impl OfferState {
             && self.desired == Some(offered.hash)
             && applying_hash == Some(ReportedHash::Hash(offered.hash))
         {
-            self.failure = Some(FailedConfig::of(offered.hash));
+            self.failure = Some(FailedConfig::new(offered.hash));
         }
         let is_known_failure = self.failed() == Some(hash);
         if applied && is_known_failure && !is_unhealthy {
@@ -230,13 +232,13 @@ impl OfferState {
         }
         let is_wanted = self.desired.is_none_or(|desired| desired == hash);
         if self.reported_failed && is_wanted && !is_known_failure {
-            self.failure = Some(FailedConfig::of(hash));
+            self.failure = Some(FailedConfig::new(hash));
         }
         self.reported_failed.then_some(hash)
     }
 
     /// Notes that the agent became healthy, or reported health again after a failure.
-    pub(super) fn agent_is_healthy(&mut self, now_ms: u64) {
+    pub(super) fn record_healthy(&mut self, now_ms: u64) {
         let Some(failure) = &mut self.failure else {
             return;
         };
@@ -245,16 +247,16 @@ impl OfferState {
         }
         if !self.reported_failed {
             self.failure = None;
-        } else if failure.recovery == Recovery::Awaited {
-            failure.recovery = Recovery::Since(now_ms);
+        } else if failure.recovery == Recovery::Pending {
+            failure.recovery = Recovery::HealthySince(now_ms);
         }
     }
 
-    pub(super) fn agent_is_unhealthy(&mut self) {
+    pub(super) fn record_unhealthy(&mut self) {
         if let Some(failure) = &mut self.failure
-            && matches!(failure.recovery, Recovery::Since(_))
+            && matches!(failure.recovery, Recovery::HealthySince(_))
         {
-            failure.recovery = Recovery::Awaited;
+            failure.recovery = Recovery::Pending;
         }
     }
 
@@ -277,7 +279,7 @@ impl OfferState {
     /// Notes that the agent's process restarted. An agent that does not report its status may have lost its
     /// configuration.
     pub(super) fn process_restarted(&mut self, recipient: Recipient) {
-        self.offered = self.offered.filter(|_| recipient.reports());
+        self.offered = self.offered.filter(|_| recipient.reports_status());
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
         }
@@ -311,7 +313,7 @@ impl OfferState {
         if let Some(failure) = &mut self.failure
             && failure.recovery == Recovery::Retried
         {
-            failure.recovery = Recovery::Since(offered.at_ms);
+            failure.recovery = Recovery::HealthySince(offered.at_ms);
         }
         self.offered = None;
     }
@@ -327,16 +329,16 @@ impl OfferState {
     }
 
     /// When to offer the desired hash: `None` for never, 0 for immediately.
-    pub(super) fn due_at_ms(&self, recipient: Recipient, forced: bool) -> Option<u64> {
+    pub(super) fn due_at_ms(&self, recipient: Recipient, has_push: bool) -> Option<u64> {
         let hash = self.desired?;
         let accepts = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
         if !accepts || self.is_discarded() {
             return None;
         }
-        if forced {
+        if has_push {
             return Some(0);
         }
-        if let Some(failure) = self.failure.as_ref().filter(|known| known.hash == hash) {
+        if let Some(failure) = self.failure.as_ref().filter(|failure| failure.hash == hash) {
             return self.recovered_at_ms(failure);
         }
         if self.reported == ReportedHash::Hash(hash) && !self.is_outdated(hash) {
@@ -353,10 +355,10 @@ impl OfferState {
         let is_last_status =
             self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
         match failure.recovery {
-            Recovery::Since(at_ms) if is_last_status => {
+            Recovery::HealthySince(at_ms) if is_last_status => {
                 Some(at_ms.saturating_add(RECOVERED_AFTER_MS))
             }
-            Recovery::Since(_) | Recovery::Awaited | Recovery::Retried => None,
+            Recovery::HealthySince(_) | Recovery::Pending | Recovery::Retried => None,
         }
     }
 
@@ -384,9 +386,9 @@ impl OfferState {
         &mut self,
         now_ms: u64,
         recipient: Recipient,
-        forced: bool,
+        has_push: bool,
     ) -> Option<[u8; 32]> {
-        let due_at_ms = self.due_at_ms(recipient, forced)?;
+        let due_at_ms = self.due_at_ms(recipient, has_push)?;
         if now_ms < due_at_ms {
             return None;
         }
@@ -397,7 +399,7 @@ impl OfferState {
         let tries = before.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
-            && matches!(failure.recovery, Recovery::Since(_))
+            && matches!(failure.recovery, Recovery::HealthySince(_))
         {
             failure.recovery = Recovery::Retried;
         }
@@ -441,36 +443,36 @@ impl LastOffer {
     }
 
     fn due_at_ms(&self, recipient: Recipient) -> Option<u64> {
-        let after = |tries: u8| self.at_ms.saturating_add(retry_ms(tries));
-        let polls = recipient.transport == Transport::Http;
+        let retry_at_ms = |tries: u8| self.at_ms.saturating_add(retry_delay_ms(tries));
+        let is_polling = recipient.transport == Transport::Http;
         if !self.written {
-            Some(after(self.tries))
-        } else if self.lost || self.stale && recipient.reports() {
+            Some(retry_at_ms(self.tries))
+        } else if self.lost || self.stale && recipient.reports_status() {
             Some(if self.tries <= 1 {
                 0
             } else {
-                after(self.tries - 1)
+                retry_at_ms(self.tries - 1)
             })
-        } else if !recipient.reports() {
-            let is_repeated = polls && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
+        } else if !recipient.reports_status() {
+            let is_repeated = is_polling && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
             let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));
             is_repeated.then(|| self.at_ms.saturating_add(wait_ms))
         } else if self.tries == 0 {
             Some(0)
         } else if self.answered {
             None
-        } else if !polls {
-            Some(after(self.tries))
+        } else if !is_polling {
+            Some(retry_at_ms(self.tries))
         } else if self.tries == 1 {
             Some(self.at_ms.saturating_add(OFFER_RETRY_POLL_MS))
         } else {
-            Some(after(self.tries - 1))
+            Some(retry_at_ms(self.tries - 1))
         }
     }
 }
 
 /// The delay before the next offer after `tries` offers. The first offer counts as 1.
-fn retry_ms(tries: u8) -> u64 {
+fn retry_delay_ms(tries: u8) -> u64 {
     let doublings = u32::from(tries.saturating_sub(1)).min(10);
     (OFFER_RETRY_FIRST_MS << doublings).min(OFFER_RETRY_MAX_MS)
 }

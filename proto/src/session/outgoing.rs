@@ -18,7 +18,8 @@ pub struct Outgoing {
     pub message: wire::ServerToAgent,
     /// The hash of the offer to append to the message.
     pub offer: Option<[u8; 32]>,
-    /// The instructions that this message carries or that its offer fulfils.
+    /// The instructions that this message carries or that its offer fulfils. Pass them to [`super::Session::written`]
+    /// once the message is written.
     pub marks: Vec<InstructionId>,
 }
 
@@ -29,7 +30,7 @@ pub struct MessageOutcome {
     pub reply: Outgoing,
     /// The reported state; `None` for a heartbeat or a repetition.
     pub report: Option<Box<Report>>,
-    /// The agent disconnects (C-263).
+    /// Whether the message announced that the agent is disconnecting (C-263).
     pub goodbye: bool,
     /// Events in the order in which they occurred.
     pub events: Vec<SessionEvent>,

@@ -13,7 +13,8 @@ use crate::wire;
 pub const OUTSTANDING_MAX: usize = 16;
 /// After a restart command was written, its effect must be visible within this time.
 pub const RESTART_CONFIRM_MS: u64 = 120_000;
-/// The result of a push is decided this long after it was written. A supervisor does not report an unchanged hash.
+/// The result of a push is decided this long after it was written. The session cannot wait for a status instead,
+/// because a supervisor does not report an unchanged hash.
 pub const PUSH_CONFIRM_MS: u64 = 60_000;
 /// How much of an agent's error text an event carries: enough that secrets in it can be recognized and removed.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
@@ -40,7 +41,7 @@ pub enum InstructionError {
 }
 
 #[derive(Debug)]
-struct RestartWatch {
+struct SentRestart {
     id: InstructionId,
     since_ms: u64,
     written: bool,
@@ -48,7 +49,7 @@ struct RestartWatch {
 }
 
 #[derive(Debug)]
-struct PushWatch {
+struct SentPush {
     id: InstructionId,
     hash: [u8; 32],
     since_ms: u64,
@@ -75,19 +76,19 @@ pub fn still_unhealthy(last_error: &str, status: &str) -> String {
 pub(super) struct InstructionQueue {
     restarts: VecDeque<InstructionId>,
     /// Restarts that were sent and await confirmation.
-    restarted: Vec<RestartWatch>,
+    sent_restarts: Vec<SentRestart>,
     pushes: Vec<InstructionId>,
     /// Pushes that were sent and await a result.
-    pushed: Vec<PushWatch>,
+    sent_pushes: Vec<SentPush>,
     messages: VecDeque<(InstructionId, wire::CustomMessage)>,
-    /// Messages that were handed out, but are not confirmed as written.
-    messages_out: Vec<InstructionId>,
+    /// Messages that were returned for sending, but are not yet confirmed as written.
+    unwritten_messages: Vec<InstructionId>,
     events: Vec<SessionEvent>,
 }
 
 impl InstructionQueue {
     pub(super) fn queue_restart(&mut self, id: InstructionId) -> Result<(), InstructionError> {
-        if self.restarts.len() + self.restarted.len() >= OUTSTANDING_MAX {
+        if self.restarts.len() + self.sent_restarts.len() >= OUTSTANDING_MAX {
             return Err(InstructionError::MailboxFull);
         }
         self.restarts.push_back(id);
@@ -107,13 +108,13 @@ impl InstructionQueue {
     }
 
     pub(super) fn can_queue_message(&self) -> bool {
-        self.messages.len() + self.messages_out.len() < OUTSTANDING_MAX
+        self.messages.len() + self.unwritten_messages.len() < OUTSTANDING_MAX
     }
 
     /// Takes the next message. It is never sent again, whatever happens (C-251).
     pub(super) fn next_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
         let (id, message) = self.messages.pop_front()?;
-        self.messages_out.push(id);
+        self.unwritten_messages.push(id);
         Some((id, message))
     }
 
@@ -131,7 +132,7 @@ impl InstructionQueue {
 
     /// Queues a push. Events that were not fetched yet count towards the limit, so failed pushes cannot accumulate.
     pub(super) fn queue_push(&mut self, id: InstructionId) -> Result<(), InstructionError> {
-        let open = self.pushes.len() + self.pushed.len() + self.events.len();
+        let open = self.pushes.len() + self.sent_pushes.len() + self.events.len();
         if open >= OUTSTANDING_MAX {
             return Err(InstructionError::MailboxFull);
         }
@@ -152,20 +153,20 @@ impl InstructionQueue {
     }
 
     pub(super) fn cancel(&mut self, id: InstructionId) -> bool {
-        let waiting = |instructions: &Self| {
+        let queued_len = |instructions: &Self| {
             instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len()
         };
-        let before = waiting(self);
-        self.restarts.retain(|waiting| *waiting != id);
-        self.pushes.retain(|waiting| *waiting != id);
-        self.messages.retain(|(waiting, _)| *waiting != id);
-        before != waiting(self)
+        let before = queued_len(self);
+        self.restarts.retain(|queued| *queued != id);
+        self.pushes.retain(|queued| *queued != id);
+        self.messages.retain(|(queued, _)| *queued != id);
+        before != queued_len(self)
     }
 
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
     pub(super) fn next_restart(&mut self, now_ms: u64) -> Option<InstructionId> {
         let id = self.restarts.pop_front()?;
-        self.restarted.push(RestartWatch {
+        self.sent_restarts.push(SentRestart {
             id,
             since_ms: now_ms,
             written: false,
@@ -179,9 +180,9 @@ impl InstructionQueue {
     }
 
     /// Assigns all waiting pushes to an offer of `hash` that is about to be sent.
-    pub(super) fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+    pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
         let ids = std::mem::take(&mut self.pushes);
-        self.pushed.extend(ids.iter().map(|id| PushWatch {
+        self.sent_pushes.extend(ids.iter().map(|id| SentPush {
             id: *id,
             hash,
             since_ms: now_ms,
@@ -192,47 +193,52 @@ impl InstructionQueue {
 
     pub(super) fn written(&mut self, marks: &[InstructionId], now_ms: u64) {
         let events = &mut self.events;
-        self.messages_out.retain(|id| {
+        self.unwritten_messages.retain(|id| {
             let written = marks.contains(id);
             if written {
                 events.push(SessionEvent::MessageWritten(*id));
             }
             !written
         });
-        for watch in self
-            .restarted
+        for sent in self
+            .sent_restarts
             .iter_mut()
-            .filter(|watch| marks.contains(&watch.id))
+            .filter(|sent| marks.contains(&sent.id))
         {
-            watch.written = true;
-            watch.since_ms = now_ms;
+            sent.written = true;
+            sent.since_ms = now_ms;
         }
-        for watch in self
-            .pushed
+        for sent in self
+            .sent_pushes
             .iter_mut()
-            .filter(|watch| marks.contains(&watch.id))
+            .filter(|sent| marks.contains(&sent.id))
         {
-            watch.written = true;
-            watch.since_ms = now_ms;
+            sent.written = true;
+            sent.since_ms = now_ms;
         }
     }
 
-    /// Handles instructions that were being written. Pushes are queued again; restarts and messages may have arrived.
+    /// Handles instructions that were being written when the connection closed. Pushes are queued again. Restarts and
+    /// custom messages are not, because they may have reached the agent.
     pub(super) fn connection_lost(&mut self) {
         let events = &mut self.events;
-        events.extend(self.messages_out.drain(..).map(SessionEvent::MessageLost));
-        self.restarted.retain(|watch| {
-            if !watch.written {
-                events.push(SessionEvent::RestartUnconfirmed(watch.id));
+        events.extend(
+            self.unwritten_messages
+                .drain(..)
+                .map(SessionEvent::MessageLost),
+        );
+        self.sent_restarts.retain(|sent| {
+            if !sent.written {
+                events.push(SessionEvent::RestartUnconfirmed(sent.id));
             }
-            watch.written
+            sent.written
         });
         let pushes = &mut self.pushes;
-        self.pushed.retain(|watch| {
-            if !watch.written {
-                pushes.push(watch.id);
+        self.sent_pushes.retain(|sent| {
+            if !sent.written {
+                pushes.push(sent.id);
             }
-            watch.written
+            sent.written
         });
     }
 
@@ -256,49 +262,46 @@ impl InstructionQueue {
 
     /// Confirms all written restarts: a new connection or sequence shows that the agent restarted.
     pub(super) fn confirm_written_restarts(&mut self) {
-        self.confirm(|watch| watch.written);
+        self.confirm(|sent| sent.written);
     }
 
-    pub(super) fn health_seen(&mut self, healthy: bool) {
+    pub(super) fn record_health(&mut self, healthy: bool) {
         if healthy {
-            self.confirm(|watch| watch.unhealthy_seen);
+            self.confirm(|sent| sent.unhealthy_seen);
         } else {
-            self.restarted
+            self.sent_restarts
                 .iter_mut()
-                .for_each(|watch| watch.unhealthy_seen |= watch.written);
+                .for_each(|sent| sent.unhealthy_seen |= sent.written);
         }
     }
 
-    fn confirm(&mut self, is_confirmed: impl Fn(&RestartWatch) -> bool) {
+    fn confirm(&mut self, is_confirmed: impl Fn(&SentRestart) -> bool) {
         let events = &mut self.events;
-        self.restarted.retain(|watch| {
-            let confirmed = is_confirmed(watch);
+        self.sent_restarts.retain(|sent| {
+            let confirmed = is_confirmed(sent);
             if confirmed {
-                events.push(SessionEvent::RestartConfirmed(watch.id));
+                events.push(SessionEvent::RestartConfirmed(sent.id));
             }
             !confirmed
         });
     }
 
     pub(super) fn config_failed(&mut self, hash: [u8; 32], text: &str) {
-        self.fail_pushes(text, |watch| watch.written && watch.hash == hash);
+        self.fail_pushes(text, |sent| sent.written && sent.hash == hash);
     }
 
     /// Fails the pushes whose offer cannot be sent.
     pub(super) fn offer_discarded(&mut self, hash: [u8; 32]) {
-        self.fail_pushes(TOO_LARGE, |watch| !watch.written && watch.hash == hash);
+        self.fail_pushes(TOO_LARGE, |sent| !sent.written && sent.hash == hash);
     }
 
-    fn fail_pushes(&mut self, text: &str, failed: impl Fn(&PushWatch) -> bool) {
+    fn fail_pushes(&mut self, text: &str, failed: impl Fn(&SentPush) -> bool) {
         let events = &mut self.events;
         let text = excerpt(text, TEXT_BYTES_MAX);
-        self.pushed.retain(|watch| {
-            let failed = failed(watch);
+        self.sent_pushes.retain(|sent| {
+            let failed = failed(sent);
             if failed {
-                events.push(SessionEvent::PushFailed(
-                    watch.id,
-                    text.clone().into_owned(),
-                ));
+                events.push(SessionEvent::PushFailed(sent.id, text.clone().into_owned()));
             }
             !failed
         });
@@ -316,7 +319,7 @@ impl InstructionQueue {
         }
     }
 
-    /// Ends the watches that have expired.
+    /// Ends the sent restarts and pushes whose deadline has passed, and reports their results.
     ///
     /// `in_use` returns whether the agent uses a hash. `unhealthy` is the agent's error text while it is unhealthy.
     /// It is needed because a supervisor reports APPLIED for an unchanged hash even while its collector crashes.
@@ -327,39 +330,39 @@ impl InstructionQueue {
         unhealthy: Option<&String>,
     ) {
         let events = &mut self.events;
-        self.restarted.retain(|watch| {
-            let is_expired = now_ms >= watch.since_ms.saturating_add(RESTART_CONFIRM_MS);
+        self.sent_restarts.retain(|sent| {
+            let is_expired = now_ms >= sent.since_ms.saturating_add(RESTART_CONFIRM_MS);
             if is_expired {
-                events.push(SessionEvent::RestartTimedOut(watch.id));
+                events.push(SessionEvent::RestartTimedOut(sent.id));
             }
             !is_expired
         });
-        self.pushed.retain(|watch| {
-            let is_expired = now_ms >= watch.since_ms.saturating_add(PUSH_CONFIRM_MS);
+        self.sent_pushes.retain(|sent| {
+            let is_expired = now_ms >= sent.since_ms.saturating_add(PUSH_CONFIRM_MS);
             if is_expired {
                 events.push(match unhealthy {
-                    _ if !watch.written || !in_use(watch.hash) => {
-                        SessionEvent::PushUnconfirmed(watch.id)
+                    _ if !sent.written || !in_use(sent.hash) => {
+                        SessionEvent::PushUnconfirmed(sent.id)
                     }
-                    Some(reason) => SessionEvent::PushFailed(watch.id, reason.clone()),
-                    None => SessionEvent::PushSucceeded(watch.id),
+                    Some(reason) => SessionEvent::PushFailed(sent.id, reason.clone()),
+                    None => SessionEvent::PushSucceeded(sent.id),
                 });
             }
             !is_expired
         });
     }
 
-    /// The earliest deadline of a watch, or 0 if events wait to be fetched.
+    /// The earliest deadline of a sent restart or push, or 0 if events wait to be fetched.
     pub(super) fn next_deadline_ms(&self) -> Option<u64> {
         if !self.events.is_empty() {
             return Some(0);
         }
         let restarts = self
-            .restarted
+            .sent_restarts
             .iter()
             .map(|w| w.since_ms.saturating_add(RESTART_CONFIRM_MS));
         let pushes = self
-            .pushed
+            .sent_pushes
             .iter()
             .map(|w| w.since_ms.saturating_add(PUSH_CONFIRM_MS));
         restarts.chain(pushes).min()
@@ -371,11 +374,11 @@ impl InstructionQueue {
 
     pub(super) fn is_empty(&self) -> bool {
         self.restarts.is_empty()
-            && self.restarted.is_empty()
+            && self.sent_restarts.is_empty()
             && self.pushes.is_empty()
-            && self.pushed.is_empty()
+            && self.sent_pushes.is_empty()
             && self.messages.is_empty()
-            && self.messages_out.is_empty()
+            && self.unwritten_messages.is_empty()
             && self.events.is_empty()
     }
 }

@@ -1,7 +1,7 @@
 //! Extracts what an agent reports in one message.
 
 use super::queue::still_unhealthy;
-use super::{MessageContext, Session, boxed};
+use super::{MessageContext, Session, box_if_not_empty};
 use crate::capabilities::agent;
 use crate::wire;
 
@@ -90,7 +90,7 @@ impl Session {
         now_ms: u64,
     ) -> Option<Box<Report>> {
         if let Some(custom) = &message.custom_capabilities {
-            self.custom_capabilities = boxed(&custom.capabilities);
+            self.custom_capabilities = box_if_not_empty(&custom.capabilities);
             self.has_more_custom_capabilities = false;
             if let Some(instructions) = &mut self.instructions {
                 instructions.drop_unsupported_messages(&custom.capabilities);
@@ -109,12 +109,12 @@ impl Session {
         }
         if let Some(health) = &message.health {
             if !health.healthy {
-                self.offers.agent_is_unhealthy();
+                self.offers.record_unhealthy();
             } else if was_unhealthy || message.remote_config_status.is_none() {
-                self.offers.agent_is_healthy(now_ms);
+                self.offers.record_healthy(now_ms);
             }
             if let Some(instructions) = &mut self.instructions {
-                instructions.health_seen(health.healthy);
+                instructions.record_health(health.healthy);
             }
         }
         extract(message)
@@ -124,7 +124,7 @@ impl Session {
     ///
     /// This is the case if the agent can report components, sent only their hash, and the list is neither stored nor
     /// already requested on this connection.
-    pub(super) fn wants_components(
+    pub(super) fn components_to_request(
         &self,
         message: &wire::AgentToServer,
         context: &MessageContext<'_>,
@@ -134,7 +134,7 @@ impl Session {
             && components.components.is_empty()
             && !components.hash.is_empty();
         let digest = crate::frame::digest(&components.hash);
-        let is_new = wanted && self.components_asked != Some(digest);
+        let is_new = wanted && self.requested_components != Some(digest);
         (is_new && !(context.components_known)(&components.hash)).then_some(digest)
     }
 }

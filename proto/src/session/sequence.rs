@@ -2,7 +2,8 @@
 
 use super::{Session, StoredState};
 
-/// The delay before a request is repeated. An agent answers within milliseconds, or with its next poll.
+/// The delay before a request for the full state is repeated. An agent answers within milliseconds, or with its next
+/// poll.
 pub const FULL_STATE_FIRST_MS: u64 = 5_000;
 /// The delay doubles up to this limit. An agent whose full report exceeds its own message limit never answers.
 pub const FULL_STATE_MAX_MS: u64 = 600_000;
@@ -28,23 +29,23 @@ impl Session {
     /// The full state of this agent is requested even if its next sequence number happens to match. It is offered
     /// nothing until its desired configuration is set again.
     pub fn sender_changed(&mut self) {
-        self.stream.forget_last();
+        self.sequence.forget_last();
         self.set_desired(None);
     }
 
     /// Requests the full state with the next reply, even if it was just requested, possibly from another agent.
     pub fn identify_sender(&mut self) {
-        self.stream.needed = true;
-        self.stream.wait_ms = 0;
+        self.sequence.needs_full_state = true;
+        self.sequence.wait_ms = 0;
     }
 
     /// The last sequence number received, if no earlier data is missing.
     ///
     /// A session that continues from this number does not need to request the full state.
     pub fn resumable_sequence(&self) -> Option<u64> {
-        self.stream
+        self.sequence
             .last()
-            .filter(|_| !self.stream.needs_full_state())
+            .filter(|_| !self.sequence.needs_full_state())
     }
 }
 
@@ -55,7 +56,7 @@ pub(super) struct SequenceTracker {
     /// Digest of the newest message. It is 0 before the first one, which at worst causes one unnecessary full report.
     digest: u64,
     /// Data of the agent is missing, so its full state is needed.
-    needed: bool,
+    needs_full_state: bool,
     requested_at_ms: u64,
     /// The current delay; 0 if no request is open.
     wait_ms: u64,
@@ -66,7 +67,7 @@ impl SequenceTracker {
         Self {
             last: stored.last_sequence.filter(|_| stored.known),
             digest: 0,
-            needed: stored.known && !stored.has_description,
+            needs_full_state: stored.known && !stored.has_description,
             requested_at_ms: 0,
             wait_ms: 0,
         }
@@ -77,18 +78,18 @@ impl SequenceTracker {
     }
 
     pub(super) fn need_full_state(&mut self) {
-        self.needed = true;
+        self.needs_full_state = true;
     }
 
-    /// Forgets the last number, so that the next one is not compared.
+    /// Forgets the last number, so that the next message is treated as the first one.
     pub(super) fn forget_last(&mut self) {
         self.last = None;
-        self.needed = true;
+        self.needs_full_state = true;
         self.wait_ms = 0;
     }
 
     pub(super) fn needs_full_state(&self) -> bool {
-        self.needed
+        self.needs_full_state
     }
 
     /// Notes a message. After a gap, the next number is compared with the new one, so that one gap causes one request
@@ -112,14 +113,14 @@ impl SequenceTracker {
         match step {
             SequenceStep::Next | SequenceStep::Restart if described => self.full_state_received(),
             SequenceStep::Gap | SequenceStep::First if complete => self.full_state_received(),
-            SequenceStep::Gap | SequenceStep::First => self.needed = true,
+            SequenceStep::Gap | SequenceStep::First => self.needs_full_state = true,
             SequenceStep::Next | SequenceStep::Restart | SequenceStep::Repeat => {}
         }
         step
     }
 
     fn full_state_received(&mut self) {
-        self.needed = false;
+        self.needs_full_state = false;
         self.wait_ms = 0;
     }
 
@@ -130,8 +131,8 @@ impl SequenceTracker {
         now_ms: u64,
         allowed: &mut dyn FnMut() -> bool,
     ) -> bool {
-        let waiting = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
-        if !self.needed || waiting && self.wait_ms != 0 || !allowed() {
+        let is_too_soon = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
+        if !self.needs_full_state || is_too_soon && self.wait_ms != 0 || !allowed() {
             return false;
         }
         self.requested_at_ms = now_ms;

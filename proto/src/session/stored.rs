@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::wire;
 
-/// The state that the fleet stored for the agent before this session.
+/// The data about the agent that the cluster's replicated state (the fleet) holds when the session starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredState {
     /// The fleet has a record of the agent.

@@ -1,8 +1,8 @@
 //! Detects when the state of this node differs from the leader's.
 //!
-//! All nodes compute a digest of the fleet after the same entry, and a later entry contains the leader's digest. A
-//! leader whose log contradicts the committed entries of this node is detected immediately. This happens if a site is
-//! restored from copies of its disks that were taken at different times.
+//! All nodes compute a digest (hash) of the replicated state, the fleet, after the same entry, and a later entry
+//! contains the leader's digest. A leader whose log contradicts the committed entries of this node is detected
+//! immediately. This happens if a site is restored from copies of its disks that were taken at different times.
 
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
@@ -21,7 +21,7 @@ type DigestAt = (u64, u128);
 pub(super) struct DigestComparison {
     digests: Mutex<Digests>,
     /// The log index at which the two states differed, if any.
-    differs: watch::Sender<Option<u64>>,
+    divergence: watch::Sender<Option<u64>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,7 +34,7 @@ impl Default for DigestComparison {
     fn default() -> Self {
         Self {
             digests: Mutex::default(),
-            differs: watch::Sender::new(None),
+            divergence: watch::Sender::new(None),
         }
     }
 }
@@ -56,7 +56,7 @@ impl DigestComparison {
 
     /// Notes that the leader has another entry at an index that this node has committed.
     pub(super) fn record_contradiction(&self, index: u64) {
-        self.differs.send_replace(Some(index));
+        self.divergence.send_replace(Some(index));
     }
 
     /// The last digest of this node.
@@ -70,14 +70,14 @@ impl DigestComparison {
     }
 
     /// Waits until the fleet of this node differs from the leader's. Returns the index.
-    pub(super) async fn differs(&self) -> u64 {
-        let mut differs = self.differs.subscribe();
+    pub(super) async fn wait_for_divergence(&self) -> u64 {
+        let mut divergence = self.divergence.subscribe();
         loop {
-            let index = *differs.borrow_and_update();
+            let index = *divergence.borrow_and_update();
             if let Some(index) = index {
                 return index;
             }
-            if differs.changed().await.is_err() {
+            if divergence.changed().await.is_err() {
                 // Unreachable, because `self` owns the sender.
                 std::future::pending::<()>().await;
             }
@@ -92,15 +92,15 @@ impl DigestComparison {
             && own_index == leader_index
             && own_digest != leader_digest
         {
-            self.differs.send_replace(Some(own_index));
+            self.divergence.send_replace(Some(own_index));
         }
     }
 }
 
 /// Returns the index at which an append request contradicts a committed entry of this node.
 ///
-/// Log ids only grow, so a later id at a committed index cannot belong to the same entry. openraft does not check
-/// this.
+/// Log ids increase with the index, so no entry up to the committed index can have an id greater than the committed
+/// one. openraft does not check this.
 pub(super) fn contradiction(
     append: &AppendEntriesRequest<TypeConfig>,
     committed: Option<&LogIdOf<TypeConfig>>,
@@ -108,8 +108,8 @@ pub(super) fn contradiction(
     let committed = committed?;
     let ids = append.entries.iter().map(|entry| entry.log_id());
     let mut ids = append.prev_log_id.into_iter().chain(ids);
-    let other = ids.find(|id| id.index <= committed.index && id > committed);
-    other.map(|id| id.index)
+    let conflicting = ids.find(|id| id.index <= committed.index && id > committed);
+    conflicting.map(|id| id.index)
 }
 
 #[cfg(test)]
@@ -123,30 +123,30 @@ mod tests {
 
     type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
-    fn differs(agreement: &DigestComparison) -> Option<u64> {
-        agreement.differs().now_or_never()
+    fn divergence(comparison: &DigestComparison) -> Option<u64> {
+        comparison.wait_for_divergence().now_or_never()
     }
 
     #[test]
     fn digests_of_one_index_are_compared_in_any_order() {
-        let agreement = DigestComparison::default();
-        agreement.record_own_digest((5, 1));
-        agreement.record_leader_digest((5, 1));
-        agreement.record_leader_digest((6, 2));
+        let comparison = DigestComparison::default();
+        comparison.record_own_digest((5, 1));
+        comparison.record_leader_digest((5, 1));
+        comparison.record_leader_digest((6, 2));
         assert_eq!(
-            differs(&agreement),
+            divergence(&comparison),
             None,
             "this node has no digest for this index"
         );
-        agreement.record_own_digest((6, 2));
-        assert_eq!(differs(&agreement), None);
-        agreement.record_own_digest((7, 3));
-        agreement.record_leader_digest((7, 4));
-        assert_eq!(differs(&agreement), Some(7));
-        let late = DigestComparison::default();
-        late.record_leader_digest((7, 4));
-        late.record_own_digest((7, 3));
-        assert_eq!(differs(&late), Some(7));
+        comparison.record_own_digest((6, 2));
+        assert_eq!(divergence(&comparison), None);
+        comparison.record_own_digest((7, 3));
+        comparison.record_leader_digest((7, 4));
+        assert_eq!(divergence(&comparison), Some(7));
+        let leader_first = DigestComparison::default();
+        leader_first.record_leader_digest((7, 4));
+        leader_first.record_own_digest((7, 3));
+        assert_eq!(divergence(&leader_first), Some(7));
     }
 
     fn id(term: u64, index: u64) -> LogIdOf<TypeConfig> {
@@ -178,18 +178,18 @@ mod tests {
 
     #[test]
     fn an_older_digest_does_not_replace_a_newer_one() {
-        let agreement = DigestComparison::default();
-        agreement.record_own_digest((7, 3));
-        agreement.record_own_digest((6, 9));
-        assert_eq!(agreement.own_digest(), Some((7, 3)));
+        let comparison = DigestComparison::default();
+        comparison.record_own_digest((7, 3));
+        comparison.record_own_digest((6, 9));
+        assert_eq!(comparison.own_digest(), Some((7, 3)));
     }
 
     #[test]
     fn a_snapshot_discards_earlier_digests() {
-        let agreement = DigestComparison::default();
-        agreement.record_own_digest((5, 1));
-        agreement.clear();
-        agreement.record_leader_digest((5, 2));
-        assert_eq!(differs(&agreement), None);
+        let comparison = DigestComparison::default();
+        comparison.record_own_digest((5, 1));
+        comparison.clear();
+        comparison.record_leader_digest((5, 2));
+        assert_eq!(divergence(&comparison), None);
     }
 }

@@ -59,7 +59,7 @@ impl Consensus {
     }
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.
-    pub fn clock_note(&self, begins: bool, correction_ms: i64) -> Proposal {
+    pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> Proposal {
         if self.view().fleet.meta().feature_level < SAFETY_LEVEL {
             return Proposal::NoteWallTime { begins };
         }
@@ -68,7 +68,7 @@ impl Consensus {
     }
 }
 
-/// Compares clocks. A voter that did not respond agrees with none of them.
+/// Finds the time on which a majority of `voters` agrees. A voter that did not respond counts as disagreeing.
 fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
     let count_agreeing = |reference: u64| {
@@ -81,20 +81,20 @@ fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clock
     let agreed_ms = times
         .filter(|clock| count_agreeing(*clock) > voters / 2)
         .min();
-    let lead_ms = |clock: u64, reference: u64| {
+    let offset_ms = |clock: u64, reference: u64| {
         let difference = i128::from(clock) - i128::from(reference);
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
     let reference_ms = agreed_ms.unwrap_or(own_ms);
-    // Without a quorum, clocks that agree with each other are not suspect.
+    // If too few voters responded for a majority, their clocks are reported only if they disagree.
     let is_disputed = count_agreeing(own_ms) < clocks.len();
     let wrong = clocks
         .iter()
         .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
     ClockComparison {
-        correction_ms: agreed_ms.map(|agreed_ms| lead_ms(agreed_ms, own_ms)),
+        correction_ms: agreed_ms.map(|agreed_ms| offset_ms(agreed_ms, own_ms)),
         wrong: wrong
-            .map(|(node, clock)| (*node, lead_ms(*clock, reference_ms)))
+            .map(|(node, clock)| (*node, offset_ms(*clock, reference_ms)))
             .collect(),
     }
 }
@@ -107,7 +107,7 @@ mod tests {
     const NOW: u64 = 20_000 * DAY;
 
     /// Returns the correction for node 1, and the nodes whose clocks are wrong.
-    fn comparison(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
+    fn correction_and_outliers(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
         let clocks = (2..)
             .zip(others)
             .map(|(node, clock)| (NodeId(node), *clock));
@@ -122,27 +122,30 @@ mod tests {
         let forty_days_ms = 40 * 86_400_000;
         let (ahead, behind) = (NOW + 40 * DAY, NOW - 40 * DAY);
         assert_eq!(
-            comparison(ahead, &[NOW, NOW], 3),
+            correction_and_outliers(ahead, &[NOW, NOW], 3),
             (Some(-forty_days_ms), vec![1])
         );
         assert_eq!(
-            comparison(behind, &[NOW, NOW], 3),
+            correction_and_outliers(behind, &[NOW, NOW], 3),
             (Some(forty_days_ms), vec![1])
         );
-        assert_eq!(comparison(NOW + 5, &[NOW, ahead], 3), (Some(-5), vec![3]));
-        assert_eq!(comparison(NOW, &[], 1), (Some(0), vec![]));
+        assert_eq!(
+            correction_and_outliers(NOW + 5, &[NOW, ahead], 3),
+            (Some(-5), vec![3])
+        );
+        assert_eq!(correction_and_outliers(NOW, &[], 1), (Some(0), vec![]));
     }
 
     #[test]
     fn no_clock_is_corrected_without_a_majority() {
         let ahead = NOW + 40 * DAY;
         assert_eq!(
-            comparison(ahead, &[NOW], 3),
+            correction_and_outliers(ahead, &[NOW], 3),
             (None, vec![1, 2]),
             "one voter is down"
         );
-        assert_eq!(comparison(NOW, &[NOW], 3), (Some(0), vec![]));
-        assert_eq!(comparison(NOW, &[], 3), (None, vec![]));
-        assert_eq!(comparison(NOW, &[NOW], 5), (None, vec![]));
+        assert_eq!(correction_and_outliers(NOW, &[NOW], 3), (Some(0), vec![]));
+        assert_eq!(correction_and_outliers(NOW, &[], 3), (None, vec![]));
+        assert_eq!(correction_and_outliers(NOW, &[NOW], 5), (None, vec![]));
     }
 }

@@ -1,7 +1,7 @@
 //! The handle to the replicated log.
 //!
-//! It assigns fleet time to proposals, limits how long callers wait, and maps openraft's errors to five variants that
-//! tell the caller what to do.
+//! It stamps proposals (requested changes) with fleet time, the cluster's replicated monotonic clock. It also limits
+//! how long callers wait, and maps openraft's errors to the variants of [`super::ProposeError`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -272,15 +272,16 @@ impl Consensus {
         let status = self.status();
         let mut purged = status.purged_index;
         for _ in 0..PURGE_STEPS {
-            let surplus = self.log_usage.lock().next_purge_index(purged);
-            let surplus = if mutants::is_active(Mutant::PurgeBeyondRows) {
-                // Simulates a snapshot that counts as durable as soon as it is taken.
+            let purge_index = self.log_usage.lock().next_purge_index(purged);
+            let purge_index = if mutants::is_active(Mutant::PurgeBeyondRows) {
+                // This deliberate bug, used in tests, simulates a snapshot that counts as durable as soon as it is
+                // taken.
                 self.raft.trigger().snapshot().await?;
                 Some(status.snapshot_index).filter(|index| *index > purged)
             } else {
-                surplus
+                purge_index
             };
-            let Some(upto) = surplus else {
+            let Some(upto) = purge_index else {
                 return Ok(());
             };
             if status.snapshot_index < upto {
@@ -326,7 +327,7 @@ impl Consensus {
     }
 }
 
-/// Returns the index of the last entry on disk, before the log has started; 0 if there is none.
+/// Returns the index of the last entry on disk, or 0 if there is none. Call this before consensus starts.
 ///
 /// # Errors
 /// If the log cannot be read.
@@ -335,7 +336,7 @@ where
     L: RaftLogStorage<TypeConfig>,
 {
     let state = log.get_log_state().await?;
-    let logged = state.last_log_id.map_or(0, |id| id.index);
+    let log_index = state.last_log_id.map_or(0, |id| id.index);
     // After a crash, an installed snapshot can be ahead of the log.
-    Ok(logged.max(rows.durable_index()))
+    Ok(log_index.max(rows.durable_index()))
 }

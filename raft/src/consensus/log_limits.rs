@@ -36,16 +36,16 @@ struct LogPosition {
 
 /// Counts the entries that this process has applied.
 ///
-/// The sizes of entries from before the start are unknown. These entries count only toward the entry limit, and are
-/// purged first. The log therefore does not grow with repeated restarts.
+/// The sizes of entries from before the start are unknown. These older entries count only toward the entry limit, and
+/// are purged first. The log therefore does not grow with repeated restarts.
 #[derive(Debug)]
 pub(super) struct LogUsage {
     limits: LogLimits,
     /// The start and end of the counted part of the log.
     first: Option<LogPosition>,
     last: LogPosition,
-    /// The ends of purge steps, oldest first. They are removed with their entries, so the limits bound them.
-    marks: VecDeque<LogPosition>,
+    /// The ends of purge steps, oldest first. Each is removed when its entries are purged, so the list is bounded.
+    step_ends: VecDeque<LogPosition>,
 }
 
 impl LogUsage {
@@ -54,7 +54,7 @@ impl LogUsage {
             limits,
             first: None,
             last: LogPosition::default(),
-            marks: VecDeque::new(),
+            step_ends: VecDeque::new(),
         }
     }
 
@@ -68,21 +68,21 @@ impl LogUsage {
         let first = *self.first.get_or_insert(before);
         self.last.index = index;
         self.last.bytes = self.last.bytes.saturating_add(bytes);
-        let step = self.marks.back().copied().unwrap_or(first);
+        let step_start = self.step_ends.back().copied().unwrap_or(first);
         // If the log is small, its steps are smaller too.
         let step_entries = STEP_ENTRIES.min(self.limits.entries / 4).max(1);
-        if self.last.bytes - step.bytes >= STEP_BYTES
-            || self.last.index - step.index >= step_entries
+        if self.last.bytes - step_start.bytes >= STEP_BYTES
+            || self.last.index - step_start.index >= step_entries
         {
-            self.marks.push_back(self.last);
+            self.step_ends.push_back(self.last);
         }
     }
 
     /// Returns the end of the next purge step if the log exceeds a limit.
     pub(super) fn next_purge_index(&mut self, purged: u64) -> Option<u64> {
-        while let Some(mark) = self.marks.front().filter(|mark| mark.index <= purged) {
-            self.first = Some(*mark);
-            self.marks.pop_front();
+        while let Some(end) = self.step_ends.front().filter(|end| end.index <= purged) {
+            self.first = Some(*end);
+            self.step_ends.pop_front();
         }
         let first = self.first?;
         let exceeds_limits = self.last.bytes - first.bytes > self.limits.bytes
@@ -94,7 +94,7 @@ impl LogUsage {
             // Entries from before the start are purged in steps too.
             return Some(first.index.min(purged.saturating_add(STEP_ENTRIES)));
         }
-        self.marks.front().map(|mark| mark.index)
+        self.step_ends.front().map(|end| end.index)
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
             purged = upto;
         }
         assert!((10_000..10_600).contains(&purged), "{purged}");
-        assert!(log_usage.marks.len() < 30);
+        assert!(log_usage.step_ends.len() < 30);
     }
 
     #[test]
@@ -137,7 +137,8 @@ mod tests {
         assert!((960..=980).contains(&purged), "{purged}");
     }
 
-    /// Each run applies fewer entries than the limit, and does not know the sizes of earlier ones.
+    /// The process restarts often. Each run applies fewer entries than the limit, and the sizes of entries from earlier
+    /// runs are unknown.
     #[test]
     fn entries_of_many_short_runs_are_purged() {
         let mut purged = 0;

@@ -1,7 +1,7 @@
 //! The state machine that openraft drives.
 //!
-//! It applies entries to the fleet in memory, stages changed rows for the store, publishes the new state, and then
-//! responds.
+//! It applies entries to the fleet (the replicated state) in memory, stages changed rows for the store, publishes the
+//! new state, and then responds.
 
 use std::fmt;
 use std::io;
@@ -39,7 +39,7 @@ pub struct StateMachine {
     view: Arc<ArcSwap<View>>,
     sink: Arc<dyn EffectSink>,
     /// The last index that was in the log at startup. The effects of entries up to it were already published.
-    replayed: u64,
+    last_replayed_index: u64,
     log_usage: Arc<Mutex<LogUsage>>,
     agreement: Arc<DigestComparison>,
     interner: StringInterner,
@@ -48,7 +48,7 @@ pub struct StateMachine {
 /// The assumed size of entries that have no proposal.
 const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
-/// Loads a fleet whose records share equal strings.
+/// Builds a fleet from rows, and interns the strings of its records to save memory.
 fn load(
     rows: impl Iterator<Item = (RowKey, Row)>,
     interner: &mut StringInterner,
@@ -79,7 +79,7 @@ fn install(
     Ok((fleet, interner))
 }
 
-/// Makes the reports of an entry share equal strings.
+/// Interns the strings in an entry's reports, so that equal strings share one allocation.
 fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
     let Proposal::NodeBatch(batch) = &mut entry.proposal else {
         return;
@@ -102,14 +102,14 @@ impl fmt::Debug for StateMachine {
 }
 
 impl StateMachine {
-    /// Loads the rows of `store`. Effects of entries up to `replayed` are discarded.
+    /// Loads the rows of `store`. Effects of entries up to `last_replayed_index` are discarded.
     ///
     /// # Errors
     /// If rows are damaged or inconsistent.
     pub fn load(
         store: Arc<dyn RowStore>,
         sink: Arc<dyn EffectSink>,
-        replayed: u64,
+        last_replayed_index: u64,
     ) -> io::Result<Self> {
         let loaded = store.load()?;
         let mut interner = StringInterner::default();
@@ -124,7 +124,7 @@ impl StateMachine {
             store,
             view: Arc::new(ArcSwap::from_pointee(view)),
             sink,
-            replayed,
+            last_replayed_index,
             log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
             agreement: Arc::default(),
             interner,
@@ -151,8 +151,8 @@ impl StateMachine {
         let Proposal::NoteProgress(note) = proposal else {
             return;
         };
-        if index <= self.replayed {
-            // Another version of the program may have applied the following entries differently.
+        if index <= self.last_replayed_index {
+            // Digests in replayed entries may come from another program version, so they are not comparable.
             return;
         }
         if let Some(digest) = note.digest {
@@ -160,7 +160,7 @@ impl StateMachine {
         }
         if note.takes_digest {
             let (fleet, agreement) = (self.fleet.clone(), self.agreement.clone());
-            spawn_detached(move || agreement.record_own_digest((index, fleet.digest_now())));
+            spawn_detached(move || agreement.record_own_digest((index, fleet.compute_digest())));
         }
     }
 
@@ -186,7 +186,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(entry)
                 if mutants::is_active(Mutant::ReplaySkips)
-                    && index <= self.replayed
+                    && index <= self.last_replayed_index
                     && matches!(entry.proposal, Proposal::MarkDeliveries(_)) =>
             {
                 (Outcome::Done, Vec::new(), Vec::new(), Vec::new())
@@ -209,7 +209,7 @@ impl StateMachine {
             puts,
         });
         self.publish_view(index);
-        if index > self.replayed && !effects.is_empty() {
+        if index > self.last_replayed_index && !effects.is_empty() {
             self.sink.publish(index, effects);
         }
         outcome

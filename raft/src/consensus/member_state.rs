@@ -1,7 +1,7 @@
-//! Reports what other members know about a node that starts, and readmits a node that lost log entries.
+//! Reports to a starting node what the other members have recorded about it, and readmits a node that lost log entries.
 //!
-//! A node checks whether its lease is still being renewed, and whether its log has all entries that it confirmed. If
-//! entries are missing, it leaves the voters and rejoins with an empty log.
+//! The starting node checks whether another process still renews its liveness lease, and whether its log has all
+//! entries that it confirmed. If entries are missing, it leaves the voters and rejoins with an empty log.
 
 use super::handle::Consensus;
 use super::propose::unexpected_response;
@@ -15,7 +15,7 @@ use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
 
 impl RaftRequest {
-    /// Requests what is known about the sender. See [`RaftResponse::into_member_state`].
+    /// Requests the state that the receiver has recorded about the sender. See [`RaftResponse::into_member_state`].
     #[must_use]
     pub fn member_state() -> Self {
         Self(Request::MemberState)
@@ -30,7 +30,8 @@ impl RaftRequest {
 
     /// Returns `true` if a node whose log has not started must reject the request immediately.
     ///
-    /// The requesting node waits for the response before it starts its own log.
+    /// The requesting node waits for the response before it starts its own log, so two starting nodes would otherwise
+    /// wait for each other.
     #[must_use]
     pub fn needs_started_log(&self) -> bool {
         matches!(self.0, Request::MemberState | Request::BeginAgain)
@@ -97,13 +98,13 @@ impl Consensus {
         }
         let level = self.view().fleet.meta().feature_level;
         can_commit_without(&status, &self.view().fleet, node)?;
-        self.step_here(MemberStep::Remove(node)).await?;
+        self.step_as_leader(MemberStep::Remove(node)).await?;
         if level >= SAFETY_LEVEL {
-            let forget = Proposal::NoteProgress(NoteProgress {
+            let reset_progress = Proposal::NoteProgress(NoteProgress {
                 confirmed: vec![(node, 0)],
                 ..NoteProgress::default()
             });
-            let outcome = self.propose_as_leader(forget).await?;
+            let outcome = self.propose_as_leader(reset_progress).await?;
             if outcome != Outcome::Done {
                 return Err(ProposeError::Unavailable(outcome.to_string()));
             }
@@ -128,12 +129,12 @@ fn can_commit_without(
     let others = status.voters.iter().filter(|voter| **voter != node);
     let live = others.filter(|voter| fleet.node(**voter).is_some_and(|record| record.live));
     let (live, voters) = (live.count(), status.voters.len());
-    let needs = voters / 2 + 1;
-    if live >= needs {
+    let majority = voters / 2 + 1;
+    if live >= majority {
         return Ok(());
     }
     Err(ProposeError::Unavailable(format!(
-        "only {live} of {voters} voters are live without node {}; a change of members needs {needs}",
+        "only {live} of {voters} voters are live without node {}; a change of members needs {majority}",
         node.0
     )))
 }

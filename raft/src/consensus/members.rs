@@ -1,7 +1,7 @@
 //! Changes the membership of the cluster: voters, learners and leadership.
 //!
-//! The leader carries out each change, whichever node receives the request. The caller decides whether a change is
-//! useful.
+//! The leader carries out each change, whichever node receives the request. This module does not decide which changes
+//! to make; its callers do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,8 @@ pub struct MembershipBasis {
 }
 
 impl Consensus {
-    /// Returns the state of the log and, if this node leads, the basis for decisions.
+    /// Returns the state of the log and, if this node is the leader, the [`MembershipBasis`] to pass to
+    /// [`Self::step_if`].
     pub fn observe(&self) -> (RaftStatus, Option<MembershipBasis>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -83,7 +84,7 @@ impl Consensus {
         let status = self.status();
         match status.leader {
             None => Err(ProposeError::NotLeader { hint: None }),
-            Some(leader) if leader == status.node => self.step_here(step).await,
+            Some(leader) if leader == status.node => self.step_as_leader(step).await,
             Some(leader) => {
                 let response = self
                     .call(leader, RaftRequest(Request::Member(step)))
@@ -96,7 +97,7 @@ impl Consensus {
         }
     }
 
-    pub(super) async fn step_here(&self, step: MemberStep) -> Result<(), ProposeError> {
+    pub(super) async fn step_as_leader(&self, step: MemberStep) -> Result<(), ProposeError> {
         let changed = async {
             match step {
                 MemberStep::AddLearner { node, address } => {
@@ -120,9 +121,9 @@ impl Consensus {
     async fn remove(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.voters.contains(&node) {
-            let rest = status.voters.iter().filter(|voter| **voter != node);
-            let rest: BTreeSet<u64> = rest.map(|voter| voter.0).collect();
-            return to_propose_result(self.raft.change_membership(rest, false).await);
+            let remaining = status.voters.iter().filter(|voter| **voter != node);
+            let remaining: BTreeSet<u64> = remaining.map(|voter| voter.0).collect();
+            return to_propose_result(self.raft.change_membership(remaining, false).await);
         }
         if !status.learners.contains(&node) {
             return Ok(());
@@ -180,9 +181,9 @@ impl Consensus {
 }
 
 fn to_propose_result<T>(
-    written: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
+    result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
 ) -> Result<(), ProposeError> {
-    match written {
+    match result {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
             Err(ProposeError::NotLeader {

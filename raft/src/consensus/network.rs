@@ -1,6 +1,7 @@
 //! The network interface of openraft, implemented with the [`PeerNetwork`] of this node.
 //!
-//! Requests observe the time limits of openraft, extended by the size of their entries. Snapshots are sent in parts.
+//! Requests use openraft's time limits, plus extra time in proportion to the size of their entries. Snapshots are sent
+//! in parts.
 
 use std::future::Future;
 use std::io;
@@ -73,10 +74,10 @@ impl Connection {
         time_limit: Duration,
     ) -> Result<Response, RPCError<TypeConfig>> {
         // The limit applies even if the network waits longer.
-        let called = self
+        let pending_call = self
             .network
             .call(self.target, RaftRequest(request), time_limit);
-        match tokio::time::timeout(time_limit, called).await {
+        match tokio::time::timeout(time_limit, pending_call).await {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) => Err(RPCError::Unreachable(Unreachable::new(&error))),
             Err(_elapsed) => {
@@ -105,7 +106,7 @@ impl Connection {
         snapshot: SnapshotOf<TypeConfig, SnapshotData>,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot } = snapshot;
-        // Parts of bodies are read from disk.
+        // This blocks, because configuration bodies are read from disk.
         let rows = offload(move || snapshot.rows()).await.and_then(|rows| rows);
         let rows = rows.map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let install_timeout = install_deadline(rows.len());
@@ -132,7 +133,7 @@ impl Connection {
                 return Ok(result);
             }
             if !matches!(reply, Response::SnapshotPart) {
-                return Err(unexpected(&reply).into());
+                return Err(unexpected_response_error(&reply).into());
             }
             number += 1;
         }
@@ -141,8 +142,8 @@ impl Connection {
 
 /// The additional time for sending and storing the entries of a request, at most [`PART_DEADLINE`].
 ///
-/// openraft allows less than one heartbeat interval for any size. A request that needs longer would be repeated
-/// forever, with more entries each time, and nothing would be committed.
+/// By default, openraft allows less than one heartbeat interval, however large the request is. A request that needs
+/// longer would be repeated forever, with more entries each time, and nothing would be committed.
 fn transfer_time(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
     let kib = request.entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(entry) => entry_bytes(entry).div_ceil(1024),
@@ -158,9 +159,9 @@ fn install_deadline(rows: usize) -> Duration {
     (PART_DEADLINE + INSTALL_PER_ROW.saturating_mul(rows)).min(INSTALL_DEADLINE)
 }
 
-fn unexpected(response: &Response) -> RPCError<TypeConfig> {
+fn unexpected_response_error(response: &Response) -> RPCError<TypeConfig> {
     let text = match response {
-        Response::Refused(why) => why.to_string(),
+        Response::Refused(reason) => reason.to_string(),
         Response::Append(_)
         | Response::Vote(_)
         | Response::SnapshotPart
@@ -189,7 +190,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         if let Response::Append(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&reply))
+        Err(unexpected_response_error(&reply))
     }
 
     async fn vote(
@@ -201,7 +202,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         if let Response::Vote(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&reply))
+        Err(unexpected_response_error(&reply))
     }
 
     async fn pre_vote(
@@ -213,7 +214,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         if let Response::Vote(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&reply))
+        Err(unexpected_response_error(&reply))
     }
 
     async fn full_snapshot(
@@ -239,6 +240,6 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         if let Response::TransferLeader(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&reply))
+        Err(unexpected_response_error(&reply))
     }
 }

@@ -17,11 +17,12 @@ use crate::proposal::{NoteProgress, Proposal};
 /// How often to check whether there is something to record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to record progress. After a leader change, a member's loss of entries newer than the last record goes
-/// undetected.
+/// How often to record progress. A new leader cannot detect that a member lost entries which it confirmed after the
+/// last record.
 const NOTE_PERIOD_MS: u64 = 10_000;
 
-/// How often to compute digests while no node starts. Each digest reads the whole fleet on every node.
+/// How often to compute digests while the set of live nodes is unchanged. Each digest reads the whole fleet on every
+/// node.
 const DIGEST_PERIOD_MS: u64 = 300_000;
 
 /// The progress that the leader has already recorded.
@@ -53,7 +54,7 @@ impl RecordedProgress {
                     *requested_epochs == live_epochs
                         && !has_elapsed(*requested_ms, DIGEST_PERIOD_MS)
                 });
-        let takes_digest = !is_digest_current && is_one_version(fleet);
+        let takes_digest = !is_digest_current && all_run_same_version(fleet);
         let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
         let is_due = self
             .noted_ms
@@ -78,7 +79,7 @@ impl RecordedProgress {
 
 /// Returns `true` if all live nodes run the same version. Versions may differ in how they apply an entry, so only
 /// then are digests comparable.
-fn is_one_version(fleet: &Fleet) -> bool {
+fn all_run_same_version(fleet: &Fleet) -> bool {
     let mut versions = fleet
         .nodes()
         .filter(|node| node.live)
@@ -134,7 +135,7 @@ impl Consensus {
     /// Waits until the state of this node differs from the leader's at the same index, and returns the index. The
     /// node must then stop serving.
     pub async fn differs(&self) -> u64 {
-        self.agreement.differs().await
+        self.agreement.wait_for_divergence().await
     }
 }
 
@@ -162,15 +163,15 @@ mod tests {
         let (mut recorded, fleet, status) =
             (RecordedProgress::default(), Fleet::default(), status());
         let mut next = |now_ms, own_digest| recorded.next(now_ms, &status, &fleet, own_digest);
-        let first = next(0, None).expect("a new leader records immediately");
+        let first = next(0, None).expect("a new leader should record at once");
         assert!(first.takes_digest && first.digest.is_none());
         assert_eq!(next(1_000, None), None);
-        let second = next(2_000, Some((7, 1))).expect("its digest is ready");
+        let second = next(2_000, Some((7, 1))).expect("the digest should be recorded");
         assert_eq!((second.digest, second.takes_digest), (Some((7, 1)), false));
         assert_eq!(next(3_000, Some((7, 1))), None);
-        let third = next(2_000 + NOTE_PERIOD_MS, Some((7, 1))).expect("the period has passed");
+        let third = next(2_000 + NOTE_PERIOD_MS, Some((7, 1))).expect("a record should be due");
         assert_eq!((third.digest, third.takes_digest), (None, false));
-        let later = next(DIGEST_PERIOD_MS, Some((7, 1))).expect("the period has passed");
+        let later = next(DIGEST_PERIOD_MS, Some((7, 1))).expect("a record should be due");
         assert!(later.takes_digest);
     }
 }

@@ -1,4 +1,5 @@
-//! The interfaces that consensus needs: a store for rows, a receiver of effects, metrics, and a network.
+//! The interfaces that consensus needs: a store for rows (the persistent form of the replicated state), a receiver of
+//! effects (change notifications), metrics, and a network.
 
 use std::fmt;
 use std::io;
@@ -64,7 +65,7 @@ pub struct EntryChanges {
     pub state: AppliedState,
     /// The fleet after the entry. Rows in memory are encoded from it when they are written.
     pub fleet: Fleet,
-    /// Keys of rows in memory that were changed or removed.
+    /// The keys of the in-memory rows that the entry changed or removed.
     pub dirty: Vec<RowKey>,
     /// Changes to rows that are only on disk.
     pub puts: Vec<(RowKey, Option<Row>)>,
@@ -134,7 +135,7 @@ pub trait Timings: Send + Sync + 'static {
     fn proposed(&self, took: Duration);
 }
 
-/// Sends requests of consensus to other nodes.
+/// Sends Raft requests to other nodes.
 pub trait PeerNetwork: fmt::Debug + Send + Sync + 'static {
     /// Sends a request and returns the response. Waits at most `within`.
     ///

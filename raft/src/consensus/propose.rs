@@ -1,8 +1,8 @@
-//! Turns proposals into log entries.
+//! Turns proposals (requested changes to the replicated state) into log entries.
 //!
 //! The leader assigns a time to the proposal and writes it. Other nodes forward it to the leader once. The call
-//! returns when this node has applied the entry. All waits are limited, and each error tells whether the proposal may
-//! have taken effect.
+//! returns when this node has applied the entry. All waits are limited, and each error indicates whether the proposal
+//! may have taken effect.
 
 use std::io;
 use std::time::Duration;
@@ -24,17 +24,17 @@ pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long to keep waiting for the old leader after a leader change. Its response may be in transit.
 const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(1);
 
-/// How long to retry on a leader that has no lease yet, or has not noticed its election.
+/// How long to retry a write while this node has no Raft leader lease yet, or is about to become the leader.
 const LEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long a proposal waits for a leader. This covers an election and the new leader's first entry.
 const ELECTION_DEADLINE_MS: u64 = 4_000;
 
-/// The first delay between attempts. It doubles up to `RETRY_LAST`.
+/// The first delay between attempts. It doubles up to `RETRY_MAX`.
 const RETRY_FIRST: Duration = Duration::from_millis(5);
-const RETRY_LAST: Duration = Duration::from_millis(200);
+const RETRY_MAX: Duration = Duration::from_millis(200);
 
-/// The backlog of rows, in percent, above which a node proposes no bursts of reports.
+/// The backlog of rows, in percent, above which a node stops proposing bursts of agent reports.
 const BEHIND_PERCENT: usize = 12;
 
 /// The backlog of rows, in percent, above which the leader refuses batches of reports. The remaining capacity is kept
@@ -59,34 +59,34 @@ impl Consensus {
     /// Proposes a change, through the leader if necessary. Returns when this node has applied the entry.
     ///
     /// # Errors
-    /// [`ProposeError`] tells whether the proposal may have taken effect.
+    /// [`ProposeError`] indicates whether the proposal may have taken effect.
     pub async fn propose(
         &self,
         origin: Origin,
         proposal: Proposal,
     ) -> Result<Committed, ProposeError> {
-        let began_ms = self.clock.boot_ms();
+        let start_ms = self.clock.boot_ms();
         let mut pause = RETRY_FIRST;
-        let written = loop {
+        let result = loop {
             let attempt = match self.remote_leader() {
                 Some(leader) => self.forward(leader, &origin, &proposal).await,
-                None => self.propose_here(origin.clone(), proposal.clone()).await,
+                None => self.propose_locally(origin.clone(), proposal.clone()).await,
             };
             // The proposal had no effect, so it is safe to try again after an election.
             let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
-            let waited_ms = self.clock.boot_ms().saturating_sub(began_ms);
+            let waited_ms = self.clock.boot_ms().saturating_sub(start_ms);
             if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
                 break attempt;
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_LAST);
+            pause = (pause * 2).min(RETRY_MAX);
         };
-        if let Ok(committed) = &written {
+        if let Ok(committed) = &result {
             self.wait_applied(committed.index).await;
         }
-        let took_ms = self.clock.boot_ms().saturating_sub(began_ms);
+        let took_ms = self.clock.boot_ms().saturating_sub(start_ms);
         self.timings.proposed(Duration::from_millis(took_ms));
-        written
+        result
     }
 
     /// The leader, if it is another node.
@@ -109,11 +109,11 @@ impl Consensus {
             origin: origin.clone(),
             proposal: Box::new(proposal.clone()),
         });
-        let answer = self.call(leader, request).await?;
-        if let Response::Proposed(written) = answer {
-            return written;
+        let response = self.call(leader, request).await?;
+        if let Response::Proposed(result) = response {
+            return result;
         }
-        Err(unexpected_response(&answer))
+        Err(unexpected_response(&response))
     }
 
     /// Sends a request with side effects to the leader.
@@ -154,7 +154,7 @@ impl Consensus {
     }
 
     /// Proposes a change on this node, which must be the leader. Returns when this node has applied the entry.
-    pub(super) async fn propose_here(
+    pub(super) async fn propose_locally(
         &self,
         origin: Origin,
         proposal: Proposal,
@@ -182,8 +182,8 @@ impl Consensus {
                 outcome: Outcome::Rejected(Rejection::TooLarge("entry".into())),
             });
         }
-        let written = tokio::time::timeout(PROPOSE_DEADLINE, self.write(entry)).await;
-        written.unwrap_or(Err(ProposeError::OutcomeUnknown))
+        let result = tokio::time::timeout(PROPOSE_DEADLINE, self.write(entry)).await;
+        result.unwrap_or(Err(ProposeError::OutcomeUnknown))
     }
 
     fn entry(&self, origin: Origin, proposal: Proposal) -> Entry {
@@ -226,7 +226,7 @@ impl Consensus {
             }
             tokio::time::sleep(pause).await;
             waited += pause;
-            pause = (pause * 2).min(RETRY_LAST);
+            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 
@@ -256,8 +256,8 @@ impl Consensus {
 
 /// Maps an unexpected response to an error. Whether the request took effect is unknown.
 pub(super) fn unexpected_response(response: &Response) -> ProposeError {
-    if let Response::Refused(why) = response {
-        return ProposeError::Unavailable(why.to_string());
+    if let Response::Refused(reason) = response {
+        return ProposeError::Unavailable(reason.to_string());
     }
     ProposeError::OutcomeUnknown
 }

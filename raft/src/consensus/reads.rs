@@ -67,9 +67,9 @@ impl Consensus {
 
     /// The index that a read must wait for, confirmed by a quorum.
     pub(super) async fn read_index(&self) -> Result<u64, ProposeError> {
-        let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
-        let confirmed = tokio::time::timeout(PROPOSE_DEADLINE, confirmed).await;
-        match confirmed {
+        let result = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
+        let result = tokio::time::timeout(PROPOSE_DEADLINE, result).await;
+        match result {
             Ok(Ok((read, _))) => Ok(read.index()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::NotLeader {
@@ -114,8 +114,8 @@ impl Consensus {
         &self,
         numbers: RangeInclusive<u64>,
     ) -> Vec<io::Result<Option<Arc<AuditRecord>>>> {
-        let (store, wanted) = (self.store.clone(), numbers.clone());
-        let read = move || wanted.map(|seq| read_record(&*store, seq)).collect();
+        let (store, to_read) = (self.store.clone(), numbers.clone());
+        let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
         let read = offload(read).await;
         read.unwrap_or_else(|error| {
             let failed = |_| Err(io::Error::other(error.to_string()));

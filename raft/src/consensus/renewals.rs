@@ -1,7 +1,7 @@
-//! Renews liveness leases.
+//! Renews liveness leases, which every node must hold to count as alive.
 //!
-//! Each node sends its renewals to the leader. The leader combines them into one entry, which also ends the leases
-//! that were not renewed.
+//! Each node sends its renewals to the leader. The leader combines them into one log entry, a *tick*, which also ends
+//! overdue leases. A lease belongs to an *epoch*, a number that increases whenever the node registers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const TICK_PERIOD: Duration = Duration::from_millis(500);
 const GRACE_MS: u64 = 2_000;
 
 /// The maximum number of renewals waiting for an entry: several for each possible member.
-const WAITING_MAX: usize = 256;
+const PENDING_MAX: usize = 256;
 
 /// The feature level at which all members support leases.
 const LEASES_LEVEL: u16 = 2;
@@ -37,7 +37,7 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(5);
 pub(super) struct Renewals {
     node: NodeId,
     ttl_ms: u64,
-    waiting: Mutex<Vec<PendingRenewal>>,
+    pending: Mutex<Vec<PendingRenewal>>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Renewals {
         Self {
             node,
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
         }
     }
 
@@ -60,11 +60,11 @@ impl Renewals {
     pub(super) async fn add(&self, node: NodeId, epoch: Epoch) -> Result<bool, ProposeError> {
         let (reply, renewed) = oneshot::channel();
         {
-            let mut waiting = self.waiting.lock();
-            if waiting.len() >= WAITING_MAX {
+            let mut pending = self.pending.lock();
+            if pending.len() >= PENDING_MAX {
                 return Err(ProposeError::Overloaded);
             }
-            waiting.push(PendingRenewal { node, epoch, reply });
+            pending.push(PendingRenewal { node, epoch, reply });
         }
         match tokio::time::timeout(RENEW_DEADLINE, renewed).await {
             Ok(Ok(renewed)) => renewed,
@@ -74,15 +74,15 @@ impl Renewals {
 
     /// Takes the waiting renewals. If a node has several epochs, renewals of the older ones get `false`.
     fn take_newest(&self) -> Vec<PendingRenewal> {
-        let waiting = std::mem::take(&mut *self.waiting.lock());
+        let pending = std::mem::take(&mut *self.pending.lock());
         let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
-        for renewal in &waiting {
+        for renewal in &pending {
             let epoch = newest.entry(renewal.node).or_insert(renewal.epoch);
             *epoch = renewal.epoch.max(*epoch);
         }
         let is_newest =
             |renewal: &PendingRenewal| newest.get(&renewal.node) == Some(&renewal.epoch);
-        let (newest, older): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_newest);
+        let (newest, older): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_newest);
         for renewal in older {
             drop(renewal.reply.send(Ok(false)));
         }
@@ -90,9 +90,9 @@ impl Renewals {
     }
 
     /// Fails all waiting renewals.
-    fn refuse_all(&self, error: &ProposeError) {
-        for waiting in self.waiting.lock().drain(..) {
-            drop(waiting.reply.send(Err(error.clone())));
+    fn fail_all(&self, error: &ProposeError) {
+        for pending in self.pending.lock().drain(..) {
+            drop(pending.reply.send(Err(error.clone())));
         }
     }
 }
@@ -130,7 +130,7 @@ impl Consensus {
             let status = self.status();
             if status.leader != Some(status.node) {
                 started_term = None;
-                self.renewals.refuse_all(&ProposeError::NotLeader {
+                self.renewals.fail_all(&ProposeError::NotLeader {
                     hint: status.leader,
                 });
                 continue;
@@ -153,10 +153,10 @@ impl Consensus {
     }
 
     async fn tick(&self) {
-        let waiting = self.renewals.take_newest();
+        let pending = self.renewals.take_newest();
         if !self.has_peers() {
             let fleet = &self.view.load().fleet;
-            for renewal in waiting {
+            for renewal in pending {
                 let live = fleet
                     .node(renewal.node)
                     .is_some_and(|node| node.live && node.epoch == renewal.epoch);
@@ -164,7 +164,7 @@ impl Consensus {
             }
             return;
         }
-        let renewals = waiting
+        let renewals = pending
             .iter()
             .map(|renewal| (renewal.node, renewal.epoch))
             .collect();
@@ -173,7 +173,7 @@ impl Consensus {
             renewals,
         };
         let outcome = self.propose_as_leader(proposal).await;
-        for renewal in waiting {
+        for renewal in pending {
             let result = match &outcome {
                 Ok(Outcome::Ticked { fenced }) => Ok(!fenced.contains(&renewal.node)),
                 Ok(_) => Err(ProposeError::OutcomeUnknown),
@@ -193,7 +193,7 @@ impl Consensus {
             request_id: "".into(),
             idempotency: None,
         };
-        let committed = self.propose_here(origin, proposal).await?;
+        let committed = self.propose_locally(origin, proposal).await?;
         Ok(committed.outcome)
     }
 }

@@ -40,13 +40,13 @@ impl IncomingSnapshot {
             *self = Self::default();
             self.from = from;
         } else {
-            let follows = self.last_part.as_ref().is_some_and(|last| {
+            let is_next_part = self.last_part.as_ref().is_some_and(|last| {
                 last.number.checked_add(1) == Some(part.number)
                     && last.meta == part.meta
                     && last.vote == part.vote
                     && self.from == from
             });
-            if !follows {
+            if !is_next_part {
                 *self = Self::default();
                 return Err(
                     "a part of the snapshot is missing; send it again from the start".into(),
@@ -103,11 +103,11 @@ impl Consensus {
                 }
             }
             Request::Propose { origin, proposal } => {
-                Response::Proposed(self.propose_here(origin, *proposal).await)
+                Response::Proposed(self.propose_locally(origin, *proposal).await)
             }
             Request::Renew { epoch } => Response::Renewed(self.renewals.add(from, epoch).await),
             Request::ReadIndex => Response::ReadIndex(self.read_index().await),
-            Request::Member(step) => Response::Member(self.step_here(step).await),
+            Request::Member(step) => Response::Member(self.step_as_leader(step).await),
             Request::Progress => Response::Progress(self.progress_if_leader()),
             Request::MemberState => Response::MemberState(self.member_state(from)),
             Request::BeginAgain => Response::Member(self.request_rebuild(from).await),
@@ -126,7 +126,7 @@ impl Consensus {
         let rows = match assembled {
             Ok(Some(rows)) => rows,
             Ok(None) => return Response::SnapshotPart,
-            Err(why) => return Response::Refused(why),
+            Err(reason) => return Response::Refused(reason),
         };
         self.contact_ms
             .store(self.clock.boot_ms(), Ordering::Relaxed);

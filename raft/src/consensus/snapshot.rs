@@ -1,4 +1,4 @@
-//! Snapshots of the fleet.
+//! Snapshots of the fleet, the replicated state.
 //!
 //! Taking one is cheap, because the fleet uses persistent data structures. Rows are only produced when they are read.
 

@@ -89,7 +89,7 @@ impl Consensus {
         let status = self.status();
         let leader = status.leader?;
         if leader == status.node {
-            return Some(self.progress_here());
+            return Some(self.local_progress());
         }
         // Older versions cannot decode this request.
         let view = self.view();
@@ -105,13 +105,13 @@ impl Consensus {
         }
     }
 
-    /// The response to other nodes: `None` unless this node is the leader.
+    /// Returns the progress of all members for another node's request, or `None` if this node is not the leader.
     pub(super) fn progress_if_leader(&self) -> Option<Progress> {
         let status = self.status();
-        (status.leader == Some(status.node)).then(|| self.progress_here())
+        (status.leader == Some(status.node)).then(|| self.local_progress())
     }
 
-    fn progress_here(&self) -> Progress {
+    fn local_progress(&self) -> Progress {
         let status = self.status();
         let others = status.matched.into_iter();
         let others = others.filter(|(node, _)| *node != status.node);
@@ -131,8 +131,8 @@ impl Consensus {
             } else {
                 metrics.last_quorum_acked.map(|acked| acked.elapsed())
             };
-            // Right after a change of voters, openraft does not know this time. The last contact is therefore stored,
-            // and stays valid when this node stops leading.
+            // Right after a change of voters, openraft does not report the time of the last acknowledgement. The last
+            // contact is therefore stored, and stays valid when this node stops leading.
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 let acked_ms = now_ms.saturating_sub(elapsed_ms).max(1);

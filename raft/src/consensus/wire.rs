@@ -1,7 +1,7 @@
 //! The messages that nodes exchange about the log.
 //!
 //! Their content is opaque outside this module. Implementations of [`super::PeerNetwork`] serialize them as they are.
-//! Variants are only appended.
+//! New variants must be added at the end, because the encoding depends on their order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub struct RaftRequest(pub(super) Request);
 pub struct RaftResponse(pub(super) Response);
 
 impl RaftRequest {
-    /// Returns `true` if other work waits for this request. This applies to all requests except parts of snapshots.
+    /// Returns `true` if the request is sensitive to latency. All requests are, except parts of snapshots.
     pub fn is_urgent(&self) -> bool {
         !matches!(self.0, Request::Snapshot(_))
     }
@@ -83,7 +83,7 @@ pub(super) enum Request {
     Member(MemberStep),
     /// Requests the progress of all members.
     Progress,
-    /// Requests what is known about the sender.
+    /// Requests the state that the receiver has recorded about the sender.
     MemberState,
     /// The sender lost entries that it had confirmed. The response is [`Response::Member`].
     BeginAgain,

@@ -1,4 +1,4 @@
-//! `Fleet::apply`, the only function that changes the fleet.
+//! Applies log entries to the fleet, the replicated state. `Fleet::apply` is the only function that changes it.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::rows::{IdempotencyRow, RowKey};
 impl Fleet {
     /// Applies the committed entry at `index`.
     ///
-    /// The result depends only on the fleet and the entry. The function never fails: a rejection is an outcome, and
-    /// only advances fleet time.
+    /// The result depends only on the fleet and the entry. The function never fails: a rejection is an outcome, and a
+    /// rejected entry only advances fleet time.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
         let before = Arc::clone(&self.meta);
         if entry.time_ms > self.meta.time_ms {

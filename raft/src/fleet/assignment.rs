@@ -1,6 +1,7 @@
 //! Determines the state of a rollout after an operator changes a group.
 //!
-//! The new version is settled at once, rolled out, kept in quarantine, or already in place.
+//! The new version is either settled at once (assigned to all members), rolled out gradually, held in quarantine
+//! because it failed before, or already assigned.
 
 use super::Fleet;
 use crate::records::{Assignment, Candidate, Pace, Rollout, VersionRef};
@@ -15,7 +16,7 @@ pub(super) struct DesiredAssignment {
     pub(super) is_staged: bool,
     /// The members of the group changed, so the rollout starts again.
     pub(super) restarts_rollout: bool,
-    /// Fleet time and wall time.
+    /// The current time, as `(fleet time, wall time)`.
     pub(super) now_ms: (u64, u64),
 }
 

@@ -1,4 +1,5 @@
-//! `ChangeBrowserSessions`: signs browsers in and out. A token's sessions are one row, removed with the token.
+//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of an API token are stored in one row, which is
+//! removed with the token.
 
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ impl Fleet {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
         let before = self.browser_sessions(id).cloned().unwrap_or_default();
-        let Some(after) = before.changed(change, cx.deadline_ms) else {
+        let Some(after) = before.with_change(change, cx.deadline_ms) else {
             return Ok(Outcome::Done);
         };
         let action = match change {

@@ -1,4 +1,7 @@
-//! `CancelDispatch`: cancels queued deliveries in steps, and stops the expansion. Sent deliveries are not affected.
+//! `CancelDispatch`: cancels a dispatch, an operator's instruction to agents.
+//!
+//! Each entry cancels a limited number of queued deliveries (one per agent). No further deliveries are created, and
+//! those already sent are not affected.
 
 use super::Fleet;
 use super::audit::Json;
@@ -21,7 +24,7 @@ impl Fleet {
             .get(&id)
             .ok_or(Rejection::UnknownDispatch(id))?;
         let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
-        let mut queued: Vec<_> = self.queued_of(id).take(DELIVERIES_STEP + 1).collect();
+        let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
         let more = queued.len() > DELIVERIES_STEP;
         queued.truncate(DELIVERIES_STEP);
         if expanding || !queued.is_empty() {

@@ -47,7 +47,7 @@ impl Fleet {
         let mut regions = Regions::clone(&self.regions);
         regions.perform(cx, &change.name, &change.step)?;
         regions.check_same_cluster(&change.name)?;
-        regions.settle_name(change.own_name.as_ref())?;
+        regions.set_or_check_name(change.own_name.as_ref())?;
         if regions.added.len().max(regions.invitations.len()) > Regions::MAX {
             return Err(limit_reached("regions or invitations", Regions::MAX));
         }
@@ -112,7 +112,7 @@ impl Regions {
                     .invitations
                     .get_mut(name)
                     .filter(|stored| stored.hash == *hash);
-                accept(cx, name, invitation.ok_or_else(uninvited)?, roster)?;
+                accept_invitation(cx, name, invitation.ok_or_else(uninvited)?, roster)?;
             }
             RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(uninvited)?),
             RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
@@ -132,7 +132,7 @@ impl Regions {
                 cx.audit("region.remove", name, Json::from(&before), Json::Null);
             }
             RegionStep::UpdateRegion(roster) => {
-                update(
+                update_roster(
                     &mut self.added.get_mut(name).ok_or_else(unknown)?.roster,
                     roster,
                 );
@@ -142,7 +142,7 @@ impl Regions {
                     .invitations
                     .get_mut(name)
                     .and_then(|stored| stored.roster.as_mut());
-                update(stored.ok_or_else(uninvited)?, roster);
+                update_roster(stored.ok_or_else(uninvited)?, roster);
             }
             RegionStep::SendVersion(configuration, version) => {
                 self.added.get(name).ok_or_else(unknown)?;
@@ -169,7 +169,7 @@ impl Regions {
     }
 
     /// Sets the name of this cluster, or checks that it matches `wanted`. No connected cluster may have the same name.
-    fn settle_name(&mut self, wanted: Option<&Arc<str>>) -> Result<(), RegionRejection> {
+    fn set_or_check_name(&mut self, wanted: Option<&Arc<str>>) -> Result<(), RegionRejection> {
         let Some(name) = self.name.as_ref().or(wanted).cloned() else {
             return Ok(());
         };
@@ -187,7 +187,7 @@ impl Regions {
     }
 }
 
-fn accept(
+fn accept_invitation(
     cx: &mut Context<'_>,
     name: &str,
     invitation: &mut Invitation,
@@ -195,7 +195,7 @@ fn accept(
 ) -> Result<(), RegionRejection> {
     let is_expired = invitation.expires_ms <= cx.deadline_ms;
     match &invitation.roster {
-        // The first answer may have been lost.
+        // The same cluster may accept again, because the first response may have been lost.
         Some(stored)
             if !is_expired && (stored.lineage, &stored.keys) == (roster.lineage, &roster.keys) =>
         {
@@ -212,7 +212,7 @@ fn accept(
     }
 }
 
-fn update(stored: &mut Roster, reported: &Roster) {
+fn update_roster(stored: &mut Roster, reported: &Roster) {
     if reported.supersedes(stored) {
         stored.clone_from(reported);
     }

@@ -1,4 +1,6 @@
-//! The tables of the cluster: liveness, leases, peers and join tokens. All reads and writes of them are here.
+//! Reads and writes the replicated tables that describe the cluster: liveness, leases, peers and join tokens.
+//!
+//! A node's *epoch* increases whenever it registers. A lease's *fence* increases with each new holder.
 
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use crate::records::{ClusterHead, JoinToken, Lease, Liveness, LogProgress, Node,
 use crate::rows::{Row, RowKey};
 
 /// The lowest id that a joining node can get.
-const FIRST_JOINED: u64 = 2;
+const FIRST_JOINED_NODE_ID: u64 = 2;
 
 impl Fleet {
     /// The liveness lease of a node; `None` in a cluster of one, and before the first `Tick` that included the node.
@@ -70,7 +72,7 @@ impl Fleet {
         let peers = (&self.peers).into_iter().next_back();
         let last = nodes.map(|(id, _)| *id).max(peers.map(|(id, _)| *id));
         let after = last.map_or(0, |id| id.0.saturating_add(1));
-        after.max(self.head.next_node).max(FIRST_JOINED)
+        after.max(self.head.next_node).max(FIRST_JOINED_NODE_ID)
     }
 
     /// Returns `true` if a node has this id, or had it in the past.
@@ -198,7 +200,7 @@ impl Fleet {
         }
     }
 
-    /// Ends the leases of a node that failed. Their lock delay starts.
+    /// Ends the leases of a node that failed. No other node can acquire them until their lock delay has passed.
     pub(super) fn lose_leases(&mut self, cx: &mut Context<'_>, node: NodeId) {
         for name in self.leases_of(node) {
             let Some(lease) = self.lease(&name) else {
@@ -206,7 +208,7 @@ impl Fleet {
             };
             if lease.not_before_ms == 0 {
                 let mut lease = (**lease).clone();
-                // 0 would mean that the lease is held.
+                // Use at least 1, because 0 means that the lease is still held.
                 lease.not_before_ms = cx.time_ms.saturating_add(lease.lock_delay_ms).max(1);
                 self.put_lease(cx, lease);
             }

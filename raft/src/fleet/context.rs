@@ -18,9 +18,9 @@ use crate::selector::Selector;
 pub(super) struct Context<'a> {
     /// The log index of the entry.
     pub(super) index: u64,
-    /// Fleet time: the later of the fleet's and the entry's.
+    /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
     pub(super) time_ms: u64,
-    /// Deadline time. Deadlines set by operators are compared with it.
+    /// Fleet time plus the periods without a leader. Deadlines set by operators are compared with it.
     pub(super) deadline_ms: u64,
     /// The leader's wall clock, for display.
     pub(super) wall_ms: u64,
@@ -152,9 +152,9 @@ pub(super) fn check_selector_size(selector: &Selector) -> Result<(), Rejection> 
 }
 
 /// Rejects a text that is longer than `max` bytes.
-pub(super) fn check_length(text: &str, max: usize, what: &str) -> Result<(), Rejection> {
+pub(super) fn check_length(text: &str, max: usize, subject: &str) -> Result<(), Rejection> {
     if text.len() > max {
-        Err(Rejection::TooLarge(what.into()))
+        Err(Rejection::TooLarge(subject.into()))
     } else {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `CreateDispatch`: creates an instruction for one agent or for many.
+//! `CreateDispatch`: creates a dispatch, an instruction for one or more agents. Each agent gets one *delivery*.
 //!
 //! For one agent, the delivery is queued at once. For a selector, deliveries are created in steps by
 //! `ExpandDispatch`, and for a fixed set of agents by `MoveDispatch`.
@@ -79,7 +79,8 @@ impl Fleet {
         }
     }
 
-    /// Checks the limits. They may be exceeded slightly while finished dispatches can be removed.
+    /// Checks the limits on dispatches and deliveries. They may be exceeded slightly as long as there are finished
+    /// dispatches that can be removed.
     fn check_capacity(&self) -> Result<(), Rejection> {
         let has_finished = self.derived.finished.len() > 0;
         let dispatches = self.dispatches.len();
@@ -97,11 +98,11 @@ impl Fleet {
 /// Returns `true` if the agent has the capability bits for the action and supports the custom message.
 #[must_use]
 pub fn can_take(agent: &AgentRecord, action: &Action, requires: u64) -> bool {
-    let understands = match action {
+    let is_supported = match action {
         Action::Restart | Action::PushConfig => true,
-        Action::CustomMessage { capability, .. } => agent.may_understand(capability),
+        Action::CustomMessage { capability, .. } => agent.may_support_custom_capability(capability),
     };
-    understands && agent.capabilities & requires == requires
+    is_supported && agent.capabilities & requires == requires
 }
 
 fn check_bulk(bulk: &Bulk) -> Result<(), Rejection> {

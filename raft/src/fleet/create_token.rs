@@ -1,6 +1,7 @@
 //! `CreateToken` and `CreateEnrollmentToken`: create a token with a new id.
 //!
-//! The outcome contains the created token. If a request is retried with another secret, the caller can detect it.
+//! The outcome contains the created token. A caller that retries a request with a new secret can therefore detect that
+//! the stored token has the earlier secret.
 
 use std::sync::Arc;
 
@@ -54,8 +55,8 @@ impl Fleet {
         if !labels_fit(&token.labels) {
             return Err(Rejection::TooLarge("labels of a token".into()));
         }
-        let orphaned = self.enrolled_len(&token.id) > 0;
-        if orphaned || self.enrollment_tokens.get(&token.id).is_some() {
+        let has_old_enrollments = self.enrolled_len(&token.id) > 0;
+        if has_old_enrollments || self.enrollment_tokens.get(&token.id).is_some() {
             return Err(Rejection::TokenExists(Arc::clone(&token.id)));
         }
         if self.enrollment_tokens.len() >= ENROLLMENT_TOKENS_MAX {

@@ -1,7 +1,7 @@
-//! `CreateVersion`: creates an immutable version from an uploaded body.
+//! `CreateVersion`: creates an immutable version of a configuration from its uploaded content (the body).
 //!
-//! If the newest version has the same content, it is returned. Content that equals an older version creates a new
-//! version, so that operators can roll back by deploying an earlier file.
+//! If the newest version has the same content, that version is returned and none is created. Content that equals an
+//! older version creates a new version, so that operators can roll back by deploying an earlier file.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Fleet {
             });
         }
         let body = match self.bodies.get(&proposal.hash) {
-            Some(body) if body.is_whole() => (**body).clone(),
+            Some(body) if body.is_complete() => (**body).clone(),
             Some(_) | None => return Err(Rejection::BodyIncomplete(proposal.hash)),
         };
         let mut configuration = match stored {
@@ -122,11 +122,11 @@ fn check_limits(proposal: &CreateVersion) -> Result<(), Rejection> {
 }
 
 fn next_number(configuration: &Configuration) -> Result<u32, Rejection> {
-    let full = || limit_reached("versions", VERSIONS_MAX);
+    let limit_error = || limit_reached("versions", VERSIONS_MAX);
     if configuration.versions.len() >= VERSIONS_MAX {
-        return Err(full());
+        return Err(limit_error());
     }
-    configuration.newest.checked_add(1).ok_or_else(full)
+    configuration.newest.checked_add(1).ok_or_else(limit_error)
 }
 
 /// An upper bound for the size of an encoded list of files.

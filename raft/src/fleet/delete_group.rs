@@ -15,8 +15,8 @@ impl Fleet {
         name: &Arc<str>,
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.group_at_revision(name, revision)?;
-        cx.audit("group.delete", name, Json::from(&*known), Json::Null);
+        let group = self.group_at_revision(name, revision)?;
+        cx.audit("group.delete", name, Json::from(&*group), Json::Null);
         self.remove_group(cx, name);
         self.end_rollout(cx, name, RolloutState::Cancelled, "the group was deleted");
         Ok(Outcome::Done)

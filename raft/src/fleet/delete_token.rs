@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{Role, Token, TokenNote};
 use crate::rows::RowKey;
 
-/// Rows that the removal of one token changes: the token, its note and its browser sessions.
+/// The number of rows that change when one token is removed: the token, its note and its browser sessions.
 const TOKEN_ROWS: usize = 3;
 
 impl Fleet {
@@ -30,9 +30,9 @@ impl Fleet {
             (Some(_), None) => false,
             (Some(other), Some(own)) => other >= own && cx.deadline_ms < other,
         };
-        let replaces =
+        let is_replacement =
             |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
-        if token.role == Role::Admin && !self.tokens().any(|other| replaces(other)) {
+        if token.role == Role::Admin && !self.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
         cx.audit("token.delete", id, Json::from(&*token), Json::Null);
@@ -103,7 +103,7 @@ impl Fleet {
     fn remove_token(&mut self, cx: &mut Context<'_>, token: &Token) {
         let id = &token.id;
         self.tokens.remove_cow(id);
-        self.derived.forget_token(token);
+        self.derived.unindex_token(token);
         self.end_browser_sessions(cx, id);
         cx.dirty(RowKey::Token(Arc::clone(id)));
         cx.effect(Effect::TokensChanged);

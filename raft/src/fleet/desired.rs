@@ -58,8 +58,8 @@ impl Fleet {
         Desired { group, version }
     }
 
-    /// The position of an agent in a group's rollout of a version: 0 in the first batch or an opened stage, or else
-    /// its [`placement`].
+    /// Returns an agent's position in a group's rollout of a version: 0 if the agent is in the first batch or in an
+    /// opened stage, and its [`placement`] otherwise.
     pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
         let uid = agent.uid;
         let open = self.open_rollout_to(group, hash);
@@ -77,10 +77,10 @@ impl Fleet {
     fn first_version<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref()?;
-        let runs_nothing = agent
+        let has_no_effective_config = agent
             .effective
             .is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
-        let is_unconfigured = agent.config.reported_hash.is_none() && runs_nothing;
+        let is_unconfigured = agent.config.reported_hash.is_none() && has_no_effective_config;
         let is_offered = agent.config.has_seen(next.hash)
             || is_unconfigured && !self.are_offers_stopped(&group.name);
         (is_offered && !self.is_next_quarantined(group)).then_some(next)
@@ -109,8 +109,8 @@ impl Fleet {
         reached.or(assignment.settled.as_ref())
     }
 
-    /// Returns `true` if agents keep the next version when they leave their stage. The version itself may change the
-    /// labels that a stage selects.
+    /// Returns `true` if agents keep the next version when they leave their stage. This is needed because the version
+    /// itself may change the labels that a stage selects.
     fn keeps_sent_version(&self, group: &Group) -> bool {
         let is_quarantined = self.is_next_quarantined(group);
         if is_quarantined && mutants::is_active(Mutant::RollbackKeepsSent) {

@@ -74,7 +74,7 @@ fn union<K: Ord>(mut keys: Vec<K>, more: Vec<K>) -> Vec<K> {
 }
 
 impl Fleet {
-    /// The agents whose record or silence changed since `old`.
+    /// The agents whose record or recorded period of silence changed since `old`.
     pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
         let silences = changed_keys(&old.silences, &self.silences);
         union(changed_keys(&old.agents, &self.agents), silences)

@@ -1,6 +1,7 @@
 //! Enrollment: decides whether an agent may use an enrollment token, and stores which agents use which token.
 //!
 //! An enrolled agent keeps its enrollment while the token exists, even if the token has expired or reached its limit.
+//! An enrollment is *vacant* if its agent was removed, and an *orphan* if its token was revoked.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -53,13 +54,13 @@ impl Fleet {
             return refused(EnrollmentRefusal::Revoked);
         };
         let has_record = self.agent_record(agent).is_some();
-        let before = self.enrollments.get(&agent);
-        let is_same_token = before.is_some_and(|before| before.token == token.id);
+        let existing = self.enrollments.get(&agent);
+        let is_same_token = existing.is_some_and(|existing| existing.token == token.id);
         if is_same_token && has_record {
             return EnrollmentCheck::Enrolled;
         }
         let is_bound =
-            before.is_some_and(|before| self.enrollment_tokens.get(&before.token).is_some());
+            existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
         if is_bound && !is_same_token {
             return refused(EnrollmentRefusal::Foreign);
         }
@@ -84,7 +85,7 @@ impl Fleet {
         if is_full {
             return refused(EnrollmentRefusal::TokenLimit);
         }
-        if before.is_none() && self.enrollments.len() >= ENROLLMENTS_MAX {
+        if existing.is_none() && self.enrollments.len() >= ENROLLMENTS_MAX {
             return refused(EnrollmentRefusal::AgentLimit);
         }
         EnrollmentCheck::Eligible
@@ -162,7 +163,8 @@ impl Fleet {
             .insert_cow(Arc::clone(&token.id), Arc::new(token));
     }
 
-    /// Revokes a token. Its enrollments become void immediately, and are removed as far as this entry has rows left.
+    /// Revokes a token. Its enrollments become void immediately, and as many are removed as this entry's row limit
+    /// allows.
     pub(super) fn remove_enrollment_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         let Some(token) = self.enrollment_tokens.remove_cow(id) else {
             return;
@@ -192,7 +194,7 @@ impl Fleet {
                 return;
             };
             if cx.rows_left() == 0
-                || self.has_only_token_labels(agent) && !self.end_agent(cx, agent)
+                || self.has_only_token_labels(agent) && !self.evict_agent(cx, agent)
             {
                 return;
             }
@@ -222,8 +224,8 @@ impl Fleet {
         labels.all(|label| binding.labels.contains(label)) && never_configured(record)
     }
 
-    /// Removes an agent, whether it is connected or not. Returns `false` if the entry has too few rows left.
-    fn end_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
+    /// Removes an agent, whether it is connected or not. Returns `false` if that would exceed the entry's row limit.
+    fn evict_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
         let session = self
             .agent_record(uid)
             .and_then(|agent| self.valid_session(agent));
@@ -268,14 +270,14 @@ impl Fleet {
         self.derived
             .enrolled
             .remove_cow(&(Arc::clone(token), agent));
-        let left = self.enrolled_len(token).saturating_sub(1);
-        if left == 0 {
+        let remaining = self.enrolled_len(token).saturating_sub(1);
+        if remaining == 0 {
             self.derived.enrolled_len.remove_cow(token);
             self.derived.orphans.remove_cow(token);
         } else {
             self.derived
                 .enrolled_len
-                .insert_cow(Arc::clone(token), Arc::new(left));
+                .insert_cow(Arc::clone(token), Arc::new(remaining));
         }
         Some(enrollment)
     }
@@ -294,20 +296,20 @@ impl Fleet {
         }
         self.mark_vacant(&enrollment);
         if self.derived.vacant.len() > VACANT_MAX
-            && let Some(spare) = self.reusable_enrollment()
+            && let Some(evicted) = self.evictable_enrollment()
         {
-            self.take_enrollment(cx, spare);
+            self.take_enrollment(cx, evicted);
         }
     }
 
     /// Finds a vacant enrollment whose token has no limit of uses.
-    fn reusable_enrollment(&self) -> Option<InstanceUid> {
-        let uncounted = |token: &Arc<str>| {
+    fn evictable_enrollment(&self) -> Option<InstanceUid> {
+        let has_unlimited_uses = |token: &Arc<str>| {
             let token = self.enrollment_tokens.get(token);
             token.is_none_or(|token| token.uses.is_none())
         };
         let mut tokens = self.derived.vacant_len.into_iter();
-        let (token, _) = tokens.find(|(token, _)| uncounted(token))?;
+        let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
         let mut bindings = self
             .derived
@@ -339,7 +341,11 @@ impl Fleet {
         let token = key.0;
         match self.vacant_len(&token).saturating_sub(1) {
             0 => drop(self.derived.vacant_len.remove_cow(&token)),
-            left => drop(self.derived.vacant_len.insert_cow(token, Arc::new(left))),
+            remaining => drop(
+                self.derived
+                    .vacant_len
+                    .insert_cow(token, Arc::new(remaining)),
+            ),
         }
     }
 

@@ -1,8 +1,9 @@
-//! `ExpandDispatch`: creates the next deliveries of a dispatch with a selector.
+//! `ExpandDispatch`: creates deliveries, one per agent, for the next agents that match the selector of a dispatch (an
+//! operator's instruction).
 
 use super::context::Context;
 use super::create_dispatch::{can_take, new_delivery};
-use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_LOOKED_AT_MAX};
+use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
 use super::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
@@ -38,8 +39,8 @@ impl Fleet {
         }
         let dispatch = dispatch.clone();
         let capacity = self.make_room_for_deliveries(cx)?;
-        let found = self.scan(&dispatch, expected_cursor, capacity);
-        for (uid, capable) in &found.matching {
+        let step = self.scan(&dispatch, expected_cursor, capacity);
+        for (uid, capable) in &step.matching {
             let state = if !capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
             } else if dispatch.target.bulk().is_some() {
@@ -51,15 +52,15 @@ impl Fleet {
             self.put_delivery(cx, delivery);
         }
         self.change_dispatch(cx, id, |dispatch| {
-            dispatch.state = if found.more {
+            dispatch.state = if step.more {
                 DispatchState::Expanding {
-                    cursor: found.cursor,
+                    cursor: step.cursor,
                 }
             } else {
                 DispatchState::Active
             };
         });
-        Ok(deliveries_outcome(found.matching.len(), found.more))
+        Ok(deliveries_outcome(step.matching.len(), step.more))
     }
 
     /// Removes finished dispatches if necessary, and returns how many deliveries this entry may create.
@@ -82,25 +83,25 @@ impl Fleet {
         capacity: usize,
     ) -> ExpansionStep {
         let selector = dispatch.target.selector();
-        let mut found = ExpansionStep {
+        let mut step = ExpansionStep {
             matching: Vec::new(),
             cursor: after,
             more: false,
         };
         for (examined, agent) in self.agents(after).enumerate() {
-            if examined >= EXPAND_LOOKED_AT_MAX || found.matching.len() >= capacity {
-                found.more = true;
+            if examined >= EXPAND_SCAN_MAX || step.matching.len() >= capacity {
+                step.more = true;
                 break;
             }
-            found.cursor = Some(agent.uid);
+            step.cursor = Some(agent.uid);
             let is_selected = selector.is_some_and(|selector| selector.matches(agent));
             // An agent that changed its uid may already have a delivery after the cursor.
             if is_selected && self.delivery(dispatch.id, agent.uid).is_none() {
                 let capable = can_take(agent, &dispatch.action, dispatch.requires);
-                found.matching.push((agent.uid, capable));
+                step.matching.push((agent.uid, capable));
             }
         }
-        found
+        step
     }
 }
 

@@ -1,4 +1,5 @@
-//! `ExpireDeliveries`: ends queued deliveries whose deadline has passed, earliest first, in steps.
+//! `ExpireDeliveries`: ends queued deliveries whose deadline has passed, earliest first, and a limited number per log
+//! entry.
 //!
 //! If none is due, the entry only advances fleet time.
 
@@ -10,7 +11,7 @@ use super::{Fleet, first};
 use crate::outcome::Outcome;
 use crate::records::DeliveryState;
 
-/// Rows that one expiry may change: the delivery and its dispatch.
+/// The number of rows that one expiry may change: the delivery and its dispatch.
 const ROWS_PER_EXPIRY: usize = 2;
 
 impl Fleet {
@@ -24,7 +25,7 @@ impl Fleet {
             if expired >= limit || cx.rows_left() < ROWS_PER_EXPIRY {
                 return deliveries_outcome(expired, true);
             }
-            let next = self.queued_of(id).next();
+            let next = self.queued_agents(id).next();
             let Some(delivery) = next.and_then(|uid| self.delivery(id, uid)) else {
                 break;
             };

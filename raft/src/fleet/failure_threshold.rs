@@ -2,20 +2,21 @@
 //!
 //! Most groups select agents by labels that the agents report themselves. If an enrollment token gives its agents a
 //! label that puts them into a group, then agents with other tokens that only report this label are *guests* of the
-//! group. All guests with the same token share one vote. Otherwise three fake agents could take a working
-//! version away from the whole group.
+//! group. Each failed agent is one *vote* for stopping the rollout, but all guests with the same token share one vote.
+//! Otherwise three fake agents could take a working version away from the whole group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::limits::{FAILURES_MAX, SETTLED_FAILURES_SHARE};
+use super::limits::{FAILURES_MAX, SETTLED_FAILURES_DIVISOR};
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::InstanceUid;
 use crate::records::{
     Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules,
 };
 
-/// The state of a gate. It stops the rollout when the count reaches the limit.
+/// The state of a gate, a limit on failed, unhealthy or disconnected agents. The gate stops the rollout when the count
+/// reaches the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GateReading {
     /// The agents that count toward the gate.
@@ -83,7 +84,7 @@ impl Fleet {
                 .open_rollout(&group.name)
                 .map_or(Gate::Failed, |open| open.prevailing_gate());
             return self
-                .has_votes(group, candidate, votes_needed(rules, candidate, members))
+                .has_enough_votes(group, candidate, votes_needed(rules, candidate, members))
                 .then_some(gate);
         };
         let plan = open.staged_plan()?;
@@ -93,12 +94,12 @@ impl Fleet {
         }
         let exceeded = Gate::ALL.into_iter().find(|gate| {
             let reading = GateReading::of(*gate, plan.gates, &open.stages, rules);
-            let has_votes = || {
-                self.has_votes(group, candidate, reading.limit as usize)
+            let has_enough_votes = || {
+                self.has_enough_votes(group, candidate, reading.limit as usize)
                     && (reading.limit >= rules.quarantine_failures
                         || self.has_non_guest_failure(group, candidate))
             };
-            reading.is_exceeded() && (*gate == Gate::Disconnected || has_votes())
+            reading.is_exceeded() && (*gate == Gate::Disconnected || has_enough_votes())
         });
         // A full list of failures stops the rollout too, because further failures could not be counted.
         exceeded
@@ -117,8 +118,8 @@ impl Fleet {
         self.token_of_guest(group, uid).is_some() && self.has_own_token(group)
     }
 
-    /// Returns `true` if the failed agents have this many votes.
-    fn has_votes(&self, group: &Group, candidate: &Candidate, needed: usize) -> bool {
+    /// Returns `true` if the failed agents have at least `needed` votes.
+    fn has_enough_votes(&self, group: &Group, candidate: &Candidate, needed: usize) -> bool {
         if candidate.failed.len() < needed {
             return false;
         }
@@ -159,7 +160,7 @@ impl Fleet {
     /// there is no such token, the failures of all agents count.
     fn has_own_token(&self, group: &Group) -> bool {
         let mut tokens = self.enrollment_tokens(None);
-        tokens.any(|token| group.selector.chooses_by_server_labels(&token.labels))
+        tokens.any(|token| group.selector.matches_by_server_labels(&token.labels))
     }
 }
 
@@ -167,6 +168,6 @@ impl Fleet {
 fn votes_needed(rules: RolloutRules, candidate: &Candidate, members: u32) -> usize {
     let share = candidate
         .settled_at_ms
-        .map_or(0, |_| members.div_ceil(SETTLED_FAILURES_SHARE));
+        .map_or(0, |_| members.div_ceil(SETTLED_FAILURES_DIVISOR));
     (rules.quarantine_failures.max(share) as usize).clamp(1, FAILURES_MAX)
 }

@@ -9,10 +9,10 @@ use crate::ids::{Fence, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{DeliveryError, DeliveryState};
 
-/// Rows of one agent: the record and its enrollment.
+/// The number of rows per agent: the record and its enrollment.
 const ROWS_PER_AGENT: usize = 2;
 
-/// Rows that ending one delivery may change: the delivery and its dispatch.
+/// The number of rows that may change when one delivery ends: the delivery and its dispatch.
 const ROWS_PER_DELIVERY: usize = 2;
 
 impl Fleet {
@@ -33,7 +33,7 @@ impl Fleet {
                 fence: current.fence,
             });
         }
-        let queued = self.queued_for(uid).count() as u64;
+        let queued = self.queued_dispatches(uid).count() as u64;
         let before = Json::object([
             ("agent_type", Json::from(&agent.description.agent_type)),
             ("labels", Json::labels(&agent.server_labels)),
@@ -48,13 +48,13 @@ impl Fleet {
         })
     }
 
-    /// Ends the queued deliveries of an agent, then removes its record. Returns `false` if the entry has too few rows
-    /// left.
+    /// Ends the queued deliveries of an agent, then removes its record. Returns `false` if the entry's row limit is
+    /// reached first.
     ///
     /// Deliveries that were already sent are finished by the node that sent them.
     pub(super) fn forget(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
         let capacity = cx.rows_left().saturating_sub(ROWS_PER_AGENT) / ROWS_PER_DELIVERY;
-        let queued: Vec<_> = self.queued_for(uid).take(capacity).collect();
+        let queued: Vec<_> = self.queued_dispatches(uid).take(capacity).collect();
         for id in queued {
             if let Some(delivery) = self.delivery(id, uid) {
                 let state = DeliveryState::Failed(DeliveryError::AgentForgotten);
@@ -62,7 +62,7 @@ impl Fleet {
                 self.put_delivery(cx, ended);
             }
         }
-        if self.queued_for(uid).next().is_some() || cx.rows_left() < ROWS_PER_AGENT {
+        if self.queued_dispatches(uid).next().is_some() || cx.rows_left() < ROWS_PER_AGENT {
             return false;
         }
         self.remove_agent(cx, uid);

@@ -1,5 +1,5 @@
-//! `ForgetFailures`: allows agents to be offered a version again on which they failed, because an operator requested
-//! it.
+//! `ForgetFailures`: clears the recorded failure of a version on agents at an operator's request, so that the version
+//! is offered to them again.
 
 use super::Fleet;
 use super::context::Context;

@@ -1,9 +1,10 @@
 //! Finds the group of an agent without evaluating every selector.
 //!
-//! A group is filed under the values that its selector requires: `env=prod, service in (a, b)` under `(prod, a)` and
-//! `(prod, b)` of the keys `(env, service)`. An agent is looked up once for each combination of keys; a typical fleet
-//! has only a few combinations. The index only yields candidates, and their selectors decide. Selectors without an
-//! equality are filed under no keys, so they are candidates for every agent.
+//! A group is indexed by the label values that its selector requires. For example, `env=prod, service in (a, b)` has
+//! the keys `(env, service)` and is indexed under the values `(prod, a)` and `(prod, b)`. An agent is looked up once
+//! for each combination of keys; a typical fleet has only a few combinations. The index only yields candidates, whose
+//! selectors are then evaluated. Selectors without an equality are indexed under the empty list of keys, so they are
+//! candidates for every agent.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::Map;
 
 use super::CHUNK;
-use super::search::label_posting;
+use super::search::label_hash;
 use crate::records::{AgentRecord, Group};
 use crate::selector::{self, Expr, Key, Test};
 
@@ -25,8 +26,8 @@ type Rank = (Reverse<i32>, bool, Arc<str>);
 /// The groups in one bucket, in the order of precedence.
 type Candidates = Arc<BTreeMap<Rank, Arc<Group>>>;
 
-/// Values that an agent must all have.
-type Required<'a> = BTreeMap<&'a Key, &'a str>;
+/// The label values that an agent needs in order to match. It must have all of them.
+type RequiredValues<'a> = BTreeMap<&'a Key, &'a str>;
 
 /// Groups by the keys that they compare, and by the hash of the required values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,37 +99,45 @@ fn rank(group: &Group) -> Rank {
 }
 
 fn hash(sum: u32, value: &str) -> u32 {
-    sum.rotate_left(5) ^ label_posting("", value)
+    sum.rotate_left(5) ^ label_hash("", value)
 }
 
 /// Returns at most [`BUCKETS_MAX`] sets of values. An agent that matches has all values of at least one set.
-fn alternatives(expr: &Expr) -> Vec<Required<'_>> {
-    let any = || vec![Required::new()];
-    let found = match expr {
-        Expr::Everyone | Expr::Not(_) => any(),
+fn alternatives(expr: &Expr) -> Vec<RequiredValues<'_>> {
+    let unconstrained = || vec![RequiredValues::new()];
+    let value_sets = match expr {
+        Expr::Everyone | Expr::Not(_) => unconstrained(),
         Expr::Term(term) => {
             let values = match &term.test {
                 Test::Is(value) => std::slice::from_ref(value),
                 Test::In(values) => values,
-                Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => return any(),
+                Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => {
+                    return unconstrained();
+                }
             };
             values
                 .iter()
-                .map(|value| Required::from([(&term.key, &**value)]))
+                .map(|value| RequiredValues::from([(&term.key, &**value)]))
                 .collect()
         }
         Expr::Or(children) => children.iter().flat_map(alternatives).collect(),
-        Expr::And(children) => children.iter().map(alternatives).fold(any(), combine),
+        Expr::And(children) => children
+            .iter()
+            .map(alternatives)
+            .fold(unconstrained(), combine),
     };
-    if found.len() > BUCKETS_MAX {
-        any()
+    if value_sets.len() > BUCKETS_MAX {
+        unconstrained()
     } else {
-        found
+        value_sets
     }
 }
 
 /// Combines each set on the left with each on the right, unless there would be too many.
-fn combine<'a>(left: Vec<Required<'a>>, right: Vec<Required<'a>>) -> Vec<Required<'a>> {
+fn combine<'a>(
+    left: Vec<RequiredValues<'a>>,
+    right: Vec<RequiredValues<'a>>,
+) -> Vec<RequiredValues<'a>> {
     if left.len() * right.len() > BUCKETS_MAX {
         return left;
     }

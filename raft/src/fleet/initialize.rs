@@ -1,4 +1,5 @@
-//! `Initialize`: creates the fleet by assigning its lineage.
+//! `Initialize`: creates the fleet (the replicated state) by assigning its lineage, a random id of the cluster's
+//! history. This module also defines the feature levels.
 
 use super::Fleet;
 use super::context::Context;
@@ -17,8 +18,8 @@ pub const MEMBERS_LEVEL: u16 = 3;
 
 /// From this level on, the log records which entries each member has confirmed, and digests of the fleet.
 ///
-/// In addition, reading secrets of configurations leaves an audit record, join tokens can be revoked, claims contain
-/// the agent's first report, and agents that stay unhealthy with a version count as failures.
+/// In addition, reading secrets of configurations leaves an audit record, join tokens can be revoked, a node's claim of
+/// an agent contains the agent's first report, and agents that stay unhealthy with a version count as failures.
 pub const SAFETY_LEVEL: u16 = 4;
 
 /// From this level on, the log holds what large installations need, such as other regions and scheduled backups.

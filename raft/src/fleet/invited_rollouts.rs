@@ -23,7 +23,7 @@ impl Fleet {
             .regions
             .invitations
             .get(name)
-            .filter(|known| known.grant == Grant::Rollouts);
+            .filter(|invitation| invitation.grant == Grant::Rollouts);
         let invitation =
             invitation.ok_or_else(|| RegionRejection::UnknownInvitation(Arc::clone(name)))?;
         match rollout.filter(|id| !invitation.rollouts.contains(id)) {
@@ -83,9 +83,10 @@ impl Fleet {
             && regions
                 .invitations
                 .values_mut()
-                .any(|known| known.rollouts.remove(&id))
+                .any(|invitation| invitation.rollouts.remove(&id))
         {
-            // This record remains only if the other cluster had already given the same command.
+            // The audit record of `steer_rollout` replaces this one, unless the other cluster had already given the
+            // same command.
             cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
         }
         let outcome = self.steer_rollout(cx, id, to)?;

@@ -1,6 +1,7 @@
 //! `CreateJoinToken`, `DeleteJoinToken` and `RedeemJoinToken`: admit new nodes to the cluster.
 //!
-//! They only make a node known as a peer. Its role is determined by the membership.
+//! Joining only records the node as a peer. Whether it becomes a voter or a learner is a separate Raft membership
+//! change.
 
 use std::sync::Arc;
 
@@ -67,8 +68,8 @@ impl Fleet {
         self.join_tokens().find(|token| token.hash == *hash)
     }
 
-    /// Finds the expired token to remove when there are too many. Others are kept, so that a node whose join response
-    /// was lost can repeat the request.
+    /// Finds the expired token to remove when there are too many. Other expired tokens are kept, so that a node whose
+    /// join response was lost can repeat the request.
     fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
         let expired = self
             .join_tokens()
@@ -131,7 +132,7 @@ impl Fleet {
         head.next_node = self.next_node();
         self.put_head(cx, head);
         self.append_audit_record(cx);
-        Ok(self.joined(node))
+        Ok(self.joined_outcome(node))
     }
 
     /// Handles a repeated join. The response may have been lost, or the node may have a new address.
@@ -149,10 +150,10 @@ impl Fleet {
             ..joiner.clone()
         };
         self.put_peer_record(cx, peer);
-        Ok(self.joined(node))
+        Ok(self.joined_outcome(node))
     }
 
-    fn joined(&self, node: NodeId) -> Outcome {
+    fn joined_outcome(&self, node: NodeId) -> Outcome {
         Outcome::Joined {
             node,
             lineage: self.meta.lineage,

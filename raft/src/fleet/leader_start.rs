@@ -1,4 +1,5 @@
-//! `LeaderStart`: gives nodes time to find a new leader before any of them is marked dead.
+//! `LeaderStart`: starts a grace period after an election, so that nodes can find the new leader before any of them is
+//! marked dead.
 
 use super::Fleet;
 use super::context::Context;

@@ -12,7 +12,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::Liveness;
 
 impl Fleet {
-    /// Starts the shutdown of a node. It keeps its sessions, and must renew its lease, until it has released them.
+    /// Starts the shutdown of a node. The node keeps its agent sessions until it releases them, and must renew its
+    /// liveness lease until then.
     pub(super) fn drain_node(
         &mut self,
         cx: &mut Context<'_>,
@@ -82,7 +83,7 @@ impl Fleet {
             self.drop_member_note(cx, oldest);
         }
         self.put_head(cx, head);
-        self.note_removed(cx, node);
+        self.record_node_removal(cx, node);
         self.lose_leases(cx, node);
         self.forget_node(cx, node);
         self.remove_node_token(cx, node);

@@ -1,5 +1,6 @@
-//! `LiftQuarantine`: offers a quarantined version again. The rollout starts with the first batch, whatever the
-//! group's pace.
+//! `LiftQuarantine`: allows a version that was blocked after too many failures to be offered again.
+//!
+//! The new rollout starts with a small first batch of agents, even if the group normally updates all agents at once.
 
 use std::sync::Arc;
 
@@ -24,12 +25,12 @@ impl Fleet {
         }
         let assignment = stored.assignment.as_ref();
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
-        let blocked = next.filter(|next| {
+        let retried = next.filter(|next| {
             let mut quarantined = rollout.quarantined.iter();
-            quarantined.any(|blocked| blocked.version.hash == next.hash)
+            quarantined.any(|entry| entry.version.hash == next.hash)
         });
-        if let Some(blocked) = blocked {
-            rollout.candidate = Some(Candidate::new(blocked.hash));
+        if let Some(version) = retried {
+            rollout.candidate = Some(Candidate::new(version.hash));
         }
         rollout.quarantined.clear();
         let group = self.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
@@ -41,7 +42,7 @@ impl Fleet {
         })
     }
 
-    /// Stores a group that an operator changed.
+    /// Stores a group that an operator changed, gives it a new revision, and writes the audit record.
     pub(super) fn record_operator_change(
         &mut self,
         cx: &mut Context<'_>,

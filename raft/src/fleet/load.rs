@@ -1,7 +1,7 @@
-//! Loads a fleet from its rows, and rebuilds all indices.
+//! Loads the fleet (the replicated state) from the rows in the store, and rebuilds all indices.
 //!
-//! Inconsistent rows are rejected with an error that names the row. A fleet that differs from its log must not apply
-//! further entries.
+//! Inconsistent rows are rejected with an error that names the row. A node must not apply further log entries to a
+//! state that does not match its log.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use crate::rows::{Row, RowKey};
 pub enum LoadError {
     /// There are two rows with the same key.
     #[error("there are two rows with the key {0:?}")]
-    Twice(RowKey),
+    DuplicateKey(RowKey),
     /// The value does not belong to the key.
     #[error("the value of row {0:?} does not match its key")]
-    Foreign(RowKey),
+    KeyMismatch(RowKey),
     /// The row is inconsistent with another one.
     #[error("row {key:?} is inconsistent: {what}")]
-    Contradiction {
+    Inconsistent {
         /// The key of the row.
         key: RowKey,
         /// The inconsistency.
@@ -40,7 +40,7 @@ impl Fleet {
             has_rows = true;
             if key == RowKey::Meta {
                 if has_meta {
-                    return Err(LoadError::Twice(key));
+                    return Err(LoadError::DuplicateKey(key));
                 }
                 has_meta = true;
             }
@@ -61,7 +61,7 @@ impl Fleet {
     }
 
     fn load_row(&mut self, key: RowKey, row: Row) -> Result<(), LoadError> {
-        let replaced = match (&key, row) {
+        let is_duplicate = match (&key, row) {
             (RowKey::Meta, Row::Meta(meta)) => {
                 self.meta = meta;
                 false
@@ -123,17 +123,17 @@ impl Fleet {
             (RowKey::RolloutRules, Row::RolloutRules(rules)) => {
                 self.rollout_rules.replace(rules).is_some()
             }
-            (_, row) => self.load_access_row(&key, row)?,
+            (_, row) => self.load_other_row(&key, row)?,
         };
-        if replaced {
-            Err(LoadError::Twice(key))
+        if is_duplicate {
+            Err(LoadError::DuplicateKey(key))
         } else {
             Ok(())
         }
     }
 
     /// Loads rows of tokens, enrollments, rollout records and the cluster. Returns whether the row was a duplicate.
-    fn load_access_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
+    fn load_other_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
         Ok(match (key, row) {
             (RowKey::EnrollmentToken(id), Row::EnrollmentToken(token)) if *id == token.id => {
                 self.derived
@@ -170,7 +170,7 @@ impl Fleet {
             }
             (_, row) => {
                 let is_duplicate = self.load_cluster_row(key, row);
-                is_duplicate.ok_or_else(|| LoadError::Foreign(key.clone()))?
+                is_duplicate.ok_or_else(|| LoadError::KeyMismatch(key.clone()))?
             }
         })
     }
@@ -227,7 +227,7 @@ impl Fleet {
         }
         for (hash, body) in &self.bodies {
             let counted = references.remove(hash).unwrap_or(0);
-            if counted != body.references || counted > 0 && !body.is_whole() {
+            if counted != body.references || counted > 0 && !body.is_complete() {
                 return Err(contradiction(
                     RowKey::BodyMeta(*hash),
                     "its references differ",
@@ -292,7 +292,7 @@ impl Fleet {
         for dispatch in self.dispatches(None) {
             let mut counted = Counts::default();
             for delivery in self.deliveries(dispatch.id, None) {
-                *counted.of(&delivery.state) += 1;
+                *counted.counter_mut(&delivery.state) += 1;
             }
             if dispatch.id.0 > self.meta.dispatch || !counts_agree(dispatch, counted) {
                 let key = RowKey::Dispatch(dispatch.id);
@@ -309,8 +309,9 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if the deliveries of a dispatch match its counters. A finished dispatch may have fewer, because it
-/// is removed in steps.
+/// Returns `true` if the deliveries that were `counted` match the counters of the dispatch.
+///
+/// A finished dispatch may have fewer deliveries, because they are removed over several entries.
 pub(super) fn counts_agree(dispatch: &Dispatch, counted: Counts) -> bool {
     let stored = dispatch.counts;
     match dispatch.state {
@@ -326,6 +327,7 @@ pub(super) fn counts_agree(dispatch: &Dispatch, counted: Counts) -> bool {
     }
 }
 
+/// Builds the error for a row that is inconsistent with other rows.
 pub(super) fn contradiction(key: RowKey, what: &'static str) -> LoadError {
-    LoadError::Contradiction { key, what }
+    LoadError::Inconsistent { key, what }
 }

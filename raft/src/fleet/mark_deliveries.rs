@@ -1,6 +1,7 @@
 //! `MarkDeliveries`: changes the state of deliveries, as reported by nodes.
 //!
-//! Marks that do not match the current state or owner are ignored, because another mark was applied first.
+//! A delivery is an operator's instruction to one agent, and a mark is a requested change of its state. A mark is
+//! ignored if the delivery's state or the agent's owner has changed since the mark was proposed.
 
 use std::sync::Arc;
 
@@ -49,24 +50,24 @@ impl Fleet {
         mark: &Mark,
     ) -> Option<Delivery> {
         let delivery = self.delivery(mark.dispatch, mark.agent)?;
-        let owned_fence = self.fence_if_owner(proposer, mark);
+        let owner_fence = self.fence_if_owner(proposer, mark);
         match (&delivery.state, &mark.to) {
             (DeliveryState::Queued, MarkTo::Sent { fence, hash }) => {
                 let is_before_deadline =
                     self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
-                let by = (proposer.0, proposer.1, *fence);
-                (is_before_deadline && owned_fence == Some(*fence))
-                    .then(|| sent(delivery, cx, by, *hash))
+                let sender = (proposer.0, proposer.1, *fence);
+                (is_before_deadline && owner_fence == Some(*fence))
+                    .then(|| sent(delivery, cx, sender, *hash))
             }
             (DeliveryState::Queued, MarkTo::Failed(error)) => {
-                let allowed = owned_fence.is_some() || self.agent_record(mark.agent).is_none();
+                let allowed = owner_fence.is_some() || self.agent_record(mark.agent).is_none();
                 allowed.then(|| finished(delivery, cx, failed(error)))
             }
             (DeliveryState::Sent, MarkTo::Succeeded) => self
-                .may_finish(proposer, delivery, owned_fence)
+                .may_finish(proposer, delivery, owner_fence)
                 .then(|| finished(delivery, cx, DeliveryState::Succeeded)),
             (DeliveryState::Sent, MarkTo::Failed(error)) => self
-                .may_finish(proposer, delivery, owned_fence)
+                .may_finish(proposer, delivery, owner_fence)
                 .then(|| finished(delivery, cx, failed(error))),
             (DeliveryState::Queued, MarkTo::Succeeded)
             | (DeliveryState::Sent, MarkTo::Sent { .. })
@@ -81,7 +82,7 @@ impl Fleet {
         }
     }
 
-    /// Returns the fence of the agent's session if the node owns it.
+    /// Returns the fence of the agent's session if the proposing node owns the session.
     fn fence_if_owner(&self, proposer: (NodeId, Epoch), mark: &Mark) -> Option<Fence> {
         let session = self.valid_session(self.agent_record(mark.agent)?)?;
         ((session.node, session.epoch) == proposer).then_some(session.fence)
@@ -89,37 +90,38 @@ impl Fleet {
 
     /// Returns `true` if the node may finish the delivery.
     ///
-    /// This applies to the node that sent it and to the owner of the agent. If the epoch of the sender is over, it
-    /// applies to any node.
+    /// The node that sent the delivery and the node that owns the agent may finish it. If the sender has restarted or
+    /// died since then, any node may.
     fn may_finish(
         &self,
         proposer: (NodeId, Epoch),
         delivery: &Delivery,
-        owned_fence: Option<Fence>,
+        owner_fence: Option<Fence>,
     ) -> bool {
         let sender = delivery.sent_by.map(|(node, epoch, _)| (node, epoch));
         let is_sender_live = sender.is_some_and(|(node, epoch)| self.is_live(node, epoch));
-        owned_fence.is_some() || sender == Some(proposer) || !is_sender_live
+        owner_fence.is_some() || sender == Some(proposer) || !is_sender_live
     }
 }
 
+/// Returns a copy of the delivery in the state `Sent`.
 fn sent(
     delivery: &Delivery,
     cx: &Context<'_>,
-    by: (NodeId, Epoch, Fence),
+    sender: (NodeId, Epoch, Fence),
     hash: Option<ConfigHash>,
 ) -> Delivery {
     Delivery {
         state: DeliveryState::Sent,
         sent_ms: Some(cx.wall_ms),
         sent_at_ms: Some(cx.time_ms),
-        sent_by: Some(by),
+        sent_by: Some(sender),
         sent_hash: hash,
         ..delivery.clone()
     }
 }
 
-/// Returns the delivery in a final state.
+/// Returns a copy of the delivery in the given final state.
 pub(super) fn finished(delivery: &Delivery, cx: &Context<'_>, state: DeliveryState) -> Delivery {
     Delivery {
         state,
@@ -128,7 +130,7 @@ pub(super) fn finished(delivery: &Delivery, cx: &Context<'_>, state: DeliverySta
     }
 }
 
-/// Returns the failure with its text cut to the size limit.
+/// Returns the state `Failed`, with the error text truncated to the size limit.
 fn failed(error: &DeliveryError) -> DeliveryState {
     DeliveryState::Failed(match error {
         DeliveryError::AgentFailed(text) if text.len() > DETAIL_BYTES_MAX => {

@@ -1,4 +1,4 @@
-//! The table of demoted and removed nodes. All reads and writes of it are here.
+//! Records which nodes an operator has demoted to learners or removed from the cluster.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::records::MemberNote;
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Nodes that an operator demoted, sorted by id. They may still be voters until the leader has changed the
-    /// membership.
+    /// Iterates over the nodes that an operator demoted, sorted by id. They may still be voters until the leader has
+    /// changed the membership.
     pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
         let notes = (&self.member_notes).into_iter();
         notes
@@ -25,7 +25,7 @@ impl Fleet {
         note.is_some_and(|note| **note == MemberNote::Held)
     }
 
-    /// The last [`super::limits::REMOVED_MAX`] removed nodes with their keys, sorted by id.
+    /// Iterates over the last [`super::limits::REMOVED_MAX`] removed nodes with their keys, sorted by id.
     pub fn removed_peers(&self) -> impl Iterator<Item = (NodeId, [u8; 32])> {
         let notes = (&self.member_notes).into_iter();
         notes.filter_map(|(node, note)| match **note {
@@ -36,7 +36,7 @@ impl Fleet {
 
     /// Returns the removed node with this key, or `None` if a current node has the same key because it joined again.
     pub fn removed_peer(&self, key: &[u8; 32]) -> Option<NodeId> {
-        let removed = self.removed_peers().filter(|(_, known)| known == key);
+        let removed = self.removed_peers().filter(|(_, other)| other == key);
         let last = removed.last().map(|(node, _)| node);
         last.filter(|_| self.peer_with_key(key).is_none())
     }
@@ -53,16 +53,16 @@ impl Fleet {
     }
 
     /// Records the removal of a node. Below [`MEMBERS_LEVEL`] nothing is recorded, because older versions cannot read
-    /// it.
-    pub(super) fn note_removed(&mut self, cx: &mut Context<'_>, node: NodeId) {
+    /// the row.
+    pub(super) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let key = self.peer(node).map(|peer| peer.key);
         let is_listed = self.head.removed.binary_search(&node).is_ok();
-        let is_noted = is_listed && self.meta.feature_level >= MEMBERS_LEVEL;
-        let Some(key) = key.filter(|_| is_noted) else {
+        let should_record = is_listed && self.meta.feature_level >= MEMBERS_LEVEL;
+        let Some(key) = key.filter(|_| should_record) else {
             self.drop_member_note(cx, node);
             return;
         };
-        let name = self.node(node).map(|known| Arc::clone(&known.name));
+        let name = self.node(node).map(|record| Arc::clone(&record.name));
         let note = MemberNote::Removed {
             key,
             name: name.unwrap_or_default(),
@@ -79,11 +79,11 @@ impl Fleet {
     pub(super) fn check_member_notes(&self) -> Result<(), LoadError> {
         for (node, note) in &self.member_notes {
             let is_removed = self.is_removed(*node);
-            let fits = match **note {
+            let is_consistent = match **note {
                 MemberNote::Held => !is_removed,
                 MemberNote::Removed { .. } => is_removed,
             };
-            if !fits {
+            if !is_consistent {
                 let message = "it does not match the state of the node";
                 return Err(contradiction(RowKey::MemberNote(*node), message));
             }

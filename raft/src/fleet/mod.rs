@@ -1,10 +1,12 @@
-//! The replicated state of the fleet, and the function that changes it.
+//! The replicated state of the cluster (agents, groups, configurations, tokens and nodes), called the fleet, and the
+//! function that applies log entries to it.
 //!
-//! [`Fleet::apply`] uses no clock, randomness, storage or protocol. Changes to persistent data are returned as rows.
+//! [`Fleet::apply`] is deterministic: it uses no clock, randomness, storage or network. It returns the rows (key-value
+//! pairs) that the caller must write to the store.
 //!
-//! Each proposal has its own file. It performs all checks before it changes anything, so that a rejected proposal has
-//! no effect. Records are only changed through the functions in `tables`, which also update the indices and report
-//! the changed rows.
+//! A proposal is a requested change. The handler for each kind of proposal has its own file, and performs all checks
+//! before it changes anything, so that a rejected proposal has no effect. Records are only changed through the
+//! functions in `tables`, which also update the indices and report the changed rows.
 //!
 //! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. To add a
 //! proposal, classify it in `Proposal::proposer`. If operators can make it, call
@@ -92,7 +94,7 @@ pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use failure_threshold::GateReading;
 pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version};
 pub use load::LoadError;
-pub use restore::{JUMP, Restore};
+pub use restore::{RESTORE_OFFSET, Restore};
 pub use retention::{is_bare, is_past_retention};
 pub use search::{Search, SearchStep};
 pub use variables::check_variables_size;
@@ -158,7 +160,7 @@ struct Derived {
     groups: group_index::GroupIndex,
     /// Agents without a description.
     undescribed: Index<InstanceUid>,
-    /// Queued deliveries by agent, oldest dispatch first.
+    /// Held or queued deliveries by agent, oldest dispatch first.
     queued: Index<(InstanceUid, DispatchId)>,
     /// Queued deliveries by dispatch.
     queued_by_dispatch: Index<(DispatchId, InstanceUid)>,
@@ -166,7 +168,7 @@ struct Derived {
     sent: Index<(DispatchId, InstanceUid)>,
     /// Dispatches with queued deliveries, by deadline.
     expiry: Index<(u64, DispatchId)>,
-    /// Dispatches that are being expanded.
+    /// Dispatches whose deliveries are still being created from a selector.
     expanding: Index<DispatchId>,
     /// Bulk actions that are not finished.
     open_bulk: Index<DispatchId>,
@@ -180,7 +182,8 @@ struct Derived {
     postings: postings::Postings,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
-    /// Versions whose failures are counted, with their groups.
+    /// Versions that are being rolled out or were rolled out last, and whose failures can be counted, with their
+    /// groups.
     candidates: Index<(ConfigHash, Arc<str>)>,
     /// API tokens by deadline.
     token_expiry: Index<(u64, Arc<str>)>,
@@ -192,7 +195,7 @@ struct Derived {
     enrolled_len: Table<Arc<str>, u32>,
     /// Enrollments of removed agents, by token.
     vacant: Index<(Arc<str>, InstanceUid)>,
-    /// The number of vacant enrollments per token. Tokens without any are omitted.
+    /// The number of entries in `vacant` for each token. Tokens without any are omitted.
     vacant_len: Table<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
@@ -205,10 +208,10 @@ struct Derived {
 pub struct Applied {
     /// The outcome for the proposer.
     pub outcome: Outcome,
-    /// The effects, which wake tasks.
+    /// Notices of what changed. They wake the tasks that depend on the changed data.
     pub effects: Vec<Effect>,
-    /// Keys of rows in memory that were changed or removed, sorted and without duplicates. Together with `puts`, at
-    /// most 512.
+    /// Keys of rows in memory that were changed or removed, sorted and without duplicates. `dirty` and `puts` together
+    /// have at most 512 elements.
     pub dirty: Vec<RowKey>,
     /// Changes to rows that are only on disk; `None` removes the row.
     pub puts: Vec<(RowKey, Option<Row>)>,

@@ -1,6 +1,8 @@
 //! `MoveDispatch`: adds agents to a bulk action, releases their deliveries, or stops it.
 //!
-//! No delivery is released before all of them exist, so that a request that fails halfway reaches no agent.
+//! A bulk action is an instruction to many agents. Its deliveries, one per agent, are held back until they are released
+//! for sending. No delivery is released before all of them exist, so that a request that fails halfway reaches no
+//! agent.
 
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use crate::records::{
 };
 
 impl Fleet {
-    /// All bulk actions that are not finished, oldest first.
+    /// Iterates over the bulk actions that are not finished, oldest first.
     pub fn open_bulk_actions(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
         let ids = (&self.derived.open_bulk).into_iter();
         ids.filter_map(|id| self.dispatch(*id))
@@ -26,7 +28,7 @@ impl Fleet {
 
     /// Iterates over the dispatches that can be sent to this agent now, oldest first.
     pub fn sendable_to(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
-        self.queued_for(agent).filter(move |id| {
+        self.queued_dispatches(agent).filter(move |id| {
             let delivery = self.delivery(*id, agent);
             delivery.is_some_and(|delivery| delivery.state == DeliveryState::Queued)
         })
@@ -38,7 +40,7 @@ impl Fleet {
         id: DispatchId,
         to: &DispatchMove,
     ) -> Result<Outcome, Rejection> {
-        let (agents, unhealthy) = to.lists();
+        let (agents, unhealthy) = to.agent_lists();
         if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
@@ -53,11 +55,11 @@ impl Fleet {
                 self.add_deliveries(cx, id, agents, missing as usize)
             }
             (DispatchMove::Release { batch, .. }, DispatchState::Active) => {
-                let ahead = batch.checked_sub(bulk.progress.batch);
-                if bulk.progress.stopped.is_some() || !matches!(ahead, Some(0 | 1)) {
+                let batches_ahead = batch.checked_sub(bulk.progress.batch);
+                if bulk.progress.stopped.is_some() || !matches!(batches_ahead, Some(0 | 1)) {
                     return Err(Rejection::CursorMoved);
                 }
-                if ahead == Some(1) {
+                if batches_ahead == Some(1) {
                     let opened = BulkProgress {
                         batch: *batch,
                         opened_at_ms: cx.time_ms,
@@ -99,8 +101,8 @@ impl Fleet {
         });
     }
 
-    /// Creates at most `missing` held deliveries. The outcome sets `more` if capacity ran out and the step must be
-    /// repeated.
+    /// Creates at most `missing` held deliveries. If there is no room for all of them, the outcome has `more` set, and
+    /// the proposer must repeat the step.
     fn add_deliveries(
         &mut self,
         cx: &mut Context<'_>,
@@ -130,6 +132,7 @@ impl Fleet {
         Ok(deliveries_outcome(added, false))
     }
 
+    /// Moves the held deliveries of these agents to the queue, so that they can be sent.
     fn release_deliveries(
         &mut self,
         cx: &mut Context<'_>,
@@ -152,6 +155,7 @@ impl Fleet {
         deliveries_outcome(released, false)
     }
 
+    /// Fails the unsent deliveries of those `agents` that are not connected.
     fn skip_offline(
         &mut self,
         cx: &mut Context<'_>,

@@ -80,7 +80,8 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Returns `true` if the step belongs to the rollout's plan, and makes no offers while they are stopped.
+    /// Returns `true` if the step matches the rollout's plan. While the rollout is paused or held by its schedule,
+    /// steps that would offer the version to more agents are not allowed.
     fn allows_step(&self, request: &MoveRollout, candidate: &Candidate) -> bool {
         let staged = self.staged_rollout(&request.group, candidate.hash);
         let may_offer = !self.are_offers_stopped(&request.group);

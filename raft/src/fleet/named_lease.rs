@@ -1,6 +1,7 @@
 //! `AcquireLease`, `ReleaseLease` and `UnderLease`: ensure that only one node performs a task at a time.
 //!
-//! A lease is valid while the epoch of its holder is live, so it needs no renewals of its own.
+//! A named lease needs no renewals of its own. It is valid until its holder restarts, dies or releases it. Each new
+//! holder gets a higher number, the fence, and proposals with an older fence are rejected.
 
 use std::sync::Arc;
 
@@ -60,7 +61,7 @@ impl Fleet {
         Ok(Outcome::Lease { fence })
     }
 
-    /// Releases a lease. If it is no longer held under this fence, it has already been released.
+    /// Releases a lease. Does nothing if the lease is no longer held with this fence.
     pub(super) fn release_lease(
         &mut self,
         cx: &mut Context<'_>,
@@ -73,6 +74,7 @@ impl Fleet {
         Outcome::Done
     }
 
+    /// Applies `proposal` only if the lease is still held with this fence.
     pub(super) fn under_lease<'a>(
         &mut self,
         cx: &mut Context<'a>,
@@ -80,12 +82,12 @@ impl Fleet {
         fence: Fence,
         proposal: &'a Proposal,
     ) -> Result<Outcome, Rejection> {
-        let wrapped = matches!(
+        let is_nested = matches!(
             proposal,
             Proposal::ByOperator { .. } | Proposal::UnderLease { .. }
         );
         match proposal.proposer() {
-            ProposerKind::System if !wrapped => {}
+            ProposerKind::System if !is_nested => {}
             ProposerKind::System | ProposerKind::Operator | ProposerKind::Preparation => {
                 return Err(Rejection::NotUnderLease);
             }

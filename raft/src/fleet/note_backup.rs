@@ -1,4 +1,5 @@
-//! `NoteBackup`: records a scheduled backup, so that every node knows its age and the schedule survives a failover.
+//! `NoteBackup`: records a scheduled backup, so that every node can report the age of the last backup and the schedule
+//! survives a failover.
 
 use super::Fleet;
 use super::audit::Json;
@@ -9,7 +10,8 @@ use crate::records::LastBackup;
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Returns the age of the last scheduled backup at a fleet time, including the time that the cluster was stopped.
+    /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
+    /// cluster was stopped.
     pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
         Some(
             self.deadline_ms(fleet_ms)

@@ -1,6 +1,7 @@
 //! `NoteProgress`: records which log entries each member has confirmed.
 //!
-//! If a member returns with an old disk, any leader can detect that entries are missing.
+//! If a member restarts with an outdated disk, any leader can use this record to detect that the member has lost
+//! entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::records::LogProgress;
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// The highest log index that a member has confirmed; 0 if unknown.
+    /// Returns the highest log index that a member has confirmed; 0 if unknown.
     pub fn confirmed(&self, node: NodeId) -> u64 {
         let indices = &self.log_progress.confirmed;
         let position = indices.binary_search_by_key(&node, |(node, _)| *node);
@@ -49,7 +50,7 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Removes the index of a node that is being removed.
+    /// Removes the confirmed index of a node that is being removed.
     pub(super) fn forget_confirmed(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let mut confirmed = self.log_progress.confirmed.clone();
         confirmed.retain(|(member, _)| *member != node);

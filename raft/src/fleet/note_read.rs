@@ -1,4 +1,4 @@
-//! `NoteRead` and `NoteVersionRead`: record that an operator reads data with its secrets.
+//! `NoteRead` and `NoteVersionRead`: record that an operator reads data whose secrets are not redacted.
 //!
 //! The data is a report of an agent or a configuration version. The proposals only leave an audit record.
 
@@ -40,7 +40,7 @@ impl Fleet {
         let name = &note.configuration;
         let stored = self.configuration(name);
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        let hash = |number: u32| {
+        let hash_of = |number: u32| {
             let mut versions = stored.versions.iter();
             let found = versions.find(|version| version.number == number);
             found
@@ -52,11 +52,11 @@ impl Fleet {
         };
         let details = Json::object([
             ("compared_with", Json::of(note.compared_with)),
-            ("hash", Json::text(hash(note.version)?)),
+            ("hash", Json::text(hash_of(note.version)?)),
             ("version", Json::from(note.version)),
         ]);
         if let Some(other) = note.compared_with {
-            hash(other)?;
+            hash_of(other)?;
         }
         cx.audit("configuration.read_raw", name, Json::Null, details);
         Ok(Outcome::Done)

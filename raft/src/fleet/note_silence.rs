@@ -1,4 +1,5 @@
-//! `NoteSilence`: records which connected agents have fallen silent, so that every node shows the same state.
+//! `NoteSilence`: records which connected agents have stopped sending messages, so that every node reports the same
+//! state for them.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::records::{AgentRecord, Silence};
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Returns the silence of an agent in its current session.
+    /// Returns the record that the agent has stopped sending messages, if the record belongs to its current session.
     pub fn silence(&self, agent: &AgentRecord) -> Option<Silence> {
         let silence = self.recorded_silence(agent.uid)?;
         (agent.session?.fence == silence.fence).then_some(silence)
@@ -24,14 +25,14 @@ impl Fleet {
         self.silences.get(&uid).map(|silence| **silence)
     }
 
-    /// All recorded silences, including those of sessions that have ended.
+    /// Iterates over all recorded silences, including those of sessions that have ended.
     pub fn silences(&self) -> impl Iterator<Item = (InstanceUid, Silence)> {
         (&self.silences)
             .into_iter()
             .map(|(uid, silence)| (*uid, **silence))
     }
 
-    /// Applies the notes. Notes about other sessions are ignored.
+    /// Applies the notes. A note is ignored if its fence belongs to a different session of the agent.
     pub(super) fn note_silence(
         &mut self,
         cx: &mut Context<'_>,
@@ -41,12 +42,12 @@ impl Fleet {
             return Err(Rejection::TooLarge("silent agents".into()));
         }
         for &(uid, note) in notes {
-            let recorded = self.silences.get(&uid).map(|silence| silence.fence);
+            let recorded_fence = self.silences.get(&uid).map(|silence| silence.fence);
             match note {
                 SilenceNote::Silent(silence) if self.valid_fence(uid) == Some(silence.fence) => {
                     self.silences.insert_cow(uid, Arc::new(silence))
                 }
-                SilenceNote::Ended(fence) if recorded == Some(fence) => {
+                SilenceNote::Ended(fence) if recorded_fence == Some(fence) => {
                     self.silences.remove_cow(&uid)
                 }
                 SilenceNote::Silent(_) | SilenceNote::Ended(_) => continue,

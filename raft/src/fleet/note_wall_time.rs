@@ -1,6 +1,7 @@
 //! `NoteWallTime` and `NoteClock`: record how wall time relates to fleet time.
 //!
-//! With this, the next leader can determine how long the cluster had no leader.
+//! Fleet time is the cluster's monotonic clock, which stops while there is no leader. By comparing both clocks, the
+//! next leader can determine how long the cluster had no leader. Fleet time plus these periods is called deadline time.
 
 use std::sync::Arc;
 
@@ -12,11 +13,11 @@ use crate::proposal::NoteClock;
 use crate::records::Downtime;
 
 impl Fleet {
-    /// Records wall time. For a new leader, the time without a leader is added to deadline time.
+    /// Records the wall time. If `is_new_leader` is set, the time without a leader is added to deadline time.
     ///
-    /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most the limit.
-    pub(super) fn note_wall_time(&mut self, cx: &mut Context<'_>, begins: bool) -> Outcome {
-        let wall_ms = cx.wall_ms;
+    /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
+    pub(super) fn note_wall_time(&mut self, cx: &mut Context<'_>, is_new_leader: bool) -> Outcome {
+        let (begins, wall_ms) = (is_new_leader, cx.wall_ms);
         self.note_clock(cx, NoteClock { begins, wall_ms })
     }
 
@@ -25,9 +26,11 @@ impl Fleet {
         let previous = *self.downtime;
         let mut added_ms = 0;
         if note.begins && previous.wall_ms != 0 {
-            let wall_ms = note.wall_ms.saturating_sub(previous.wall_ms);
-            let fleet_ms = cx.time_ms.saturating_sub(previous.at_ms);
-            added_ms = wall_ms.saturating_sub(fleet_ms).min(DOWNTIME_MAX_MS);
+            let wall_elapsed_ms = note.wall_ms.saturating_sub(previous.wall_ms);
+            let fleet_elapsed_ms = cx.time_ms.saturating_sub(previous.at_ms);
+            added_ms = wall_elapsed_ms
+                .saturating_sub(fleet_elapsed_ms)
+                .min(DOWNTIME_MAX_MS);
         }
         let downtime = Downtime {
             total_ms: previous.total_ms.saturating_add(added_ms),

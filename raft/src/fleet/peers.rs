@@ -18,8 +18,8 @@ impl Fleet {
         if self.nodes.get(&peer.id).is_none() && self.peers.get(&peer.id).is_none() {
             return Err(Rejection::UnknownNode(peer.id));
         }
-        // A node that was down while the level rose can still start with an old build, because its data directory does
-        // not record the new level.
+        // A node that was down while the feature level was raised can still start with an old build, because its data
+        // directory does not record the new level.
         let (level, current) = (peer.level, self.meta.feature_level);
         if current >= SCALE_LEVEL && level < current {
             return Err(Rejection::LevelTooLow { level, current });
@@ -38,7 +38,8 @@ impl Fleet {
         peers.find(|peer| peer.key == *key).map(|peer| peer.id)
     }
 
-    /// Raises the feature level. Nodes that join later must support it, so only the current ones are checked.
+    /// Raises the feature level. Only the current nodes are checked here; a node that joins later is checked when it
+    /// joins.
     pub(super) fn set_feature_level(
         &mut self,
         cx: &mut Context<'_>,
@@ -48,8 +49,10 @@ impl Fleet {
         if level < current {
             return Err(Rejection::LevelTooLow { level, current });
         }
-        let lowest = self.peers().map(|peer| peer.level).min();
-        let highest = lowest.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
+        let lowest_peer_level = self.peers().map(|peer| peer.level).min();
+        let highest = lowest_peer_level
+            .unwrap_or(FEATURE_LEVEL)
+            .min(FEATURE_LEVEL);
         if level > highest && level > current {
             return Err(Rejection::LevelTooHigh { level, highest });
         }

@@ -1,7 +1,7 @@
-//! An inverted index: sorted lists of agents, by the hash of a search term.
+//! An inverted index that maps the hash of a search term to the sorted list of matching agents (a posting list).
 //!
-//! It supports fast seeking. The immutable set type that the tables use does not: its range queries visit all elements
-//! before the range.
+//! A search must be able to jump quickly to any position in a list. The immutable set type that the other indices use
+//! cannot do that, because its range queries visit all elements before the range.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::ids::InstanceUid;
 /// The hash of a search term. Different terms may have the same hash.
 pub(super) type TermHash = u32;
 
-/// The maximum size of a block. A full one is split into halves.
+/// The maximum number of agents in a block. A block that grows beyond this is split into halves.
 const BLOCK_MAX: usize = 256;
 
 /// The lists of all search terms. Cloning takes constant time.
@@ -22,7 +22,8 @@ pub(super) struct Postings {
     lists: Map<TermHash, PostingList, CHUNK>,
 }
 
-/// The agents of one term. A host name usually has one agent, a type or version almost all of them.
+/// The agents that match one term. A host name usually matches one agent, while a type or version can match almost all
+/// agents.
 #[derive(Clone, Debug)]
 enum PostingList {
     One(InstanceUid),
@@ -33,27 +34,27 @@ enum PostingList {
 type Block = Arc<Vec<InstanceUid>>;
 
 impl Postings {
-    pub(super) fn insert(&mut self, posting: TermHash, uid: InstanceUid) {
-        match self.lists.get_mut_cow(&posting) {
+    pub(super) fn insert(&mut self, term: TermHash, uid: InstanceUid) {
+        match self.lists.get_mut_cow(&term) {
             Some(list) => list.insert(uid),
             None => {
-                self.lists.insert_cow(posting, PostingList::One(uid));
+                self.lists.insert_cow(term, PostingList::One(uid));
             }
         }
     }
 
-    pub(super) fn remove(&mut self, posting: TermHash, uid: InstanceUid) {
-        let Some(list) = self.lists.get_mut_cow(&posting) else {
+    pub(super) fn remove(&mut self, term: TermHash, uid: InstanceUid) {
+        let Some(list) = self.lists.get_mut_cow(&term) else {
             return;
         };
         if list.remove(uid) {
-            self.lists.remove_cow(&posting);
+            self.lists.remove_cow(&term);
         }
     }
 
     /// Returns the first agent of a list that is equal to or greater than `from`.
-    pub(super) fn seek(&self, posting: TermHash, from: InstanceUid) -> Option<InstanceUid> {
-        self.lists.get(&posting)?.seek(from)
+    pub(super) fn seek(&self, term: TermHash, from: InstanceUid) -> Option<InstanceUid> {
+        self.lists.get(&term)?.seek(from)
     }
 }
 
@@ -125,9 +126,9 @@ fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
     let block = Arc::make_mut(block);
     block.insert(position, uid);
     if block.len() > BLOCK_MAX {
-        let half = block.split_off(BLOCK_MAX / 2);
+        let upper_half = block.split_off(BLOCK_MAX / 2);
         block.shrink_to_fit();
-        blocks.insert(block_index + 1, Arc::new(half));
+        blocks.insert(block_index + 1, Arc::new(upper_half));
     }
 }
 
@@ -169,8 +170,8 @@ mod tests {
             let mut postings = Postings::default();
             let mut model = BTreeSet::new();
             let mut copy = None;
-            for (step_index, (add, n)) in steps.into_iter().enumerate() {
-                if add {
+            for (step_index, (is_insert, n)) in steps.into_iter().enumerate() {
+                if is_insert {
                     postings.insert(7, uid(n));
                     model.insert(uid(n));
                 } else {
@@ -181,21 +182,21 @@ mod tests {
                     copy = Some((postings.clone(), model.clone()));
                 }
             }
-            let all = |postings: &Postings| -> Vec<InstanceUid> {
+            let agents_in = |postings: &Postings| -> Vec<InstanceUid> {
                 let list = postings.lists.get(&7);
                 list.map(|list| list.iter().copied().collect()).unwrap_or_default()
             };
-            prop_assert_eq!(all(&postings), model.iter().copied().collect::<Vec<_>>());
+            prop_assert_eq!(agents_in(&postings), model.iter().copied().collect::<Vec<_>>());
             let next = model.range(uid(from)..).next().copied();
             prop_assert_eq!(postings.seek(7, uid(from)), next);
             prop_assert_eq!(postings.seek(8, uid(from)), None);
-            let mut again = Postings::default();
+            let mut rebuilt = Postings::default();
             for uid in &model {
-                again.insert(7, *uid);
+                rebuilt.insert(7, *uid);
             }
-            prop_assert_eq!(&postings, &again);
+            prop_assert_eq!(&postings, &rebuilt);
             if let Some((copy, model)) = copy {
-                prop_assert_eq!(all(&copy), model.into_iter().collect::<Vec<_>>());
+                prop_assert_eq!(agents_in(&copy), model.into_iter().collect::<Vec<_>>());
             }
         }
     }

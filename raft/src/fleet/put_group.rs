@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Assign, PutGroup, Rendered};
 use crate::records::{Group, Pace, VersionRef};
 
-/// Returns `true`, unless the simulation has disabled slow start.
+/// Returns `true`, unless the simulation has disabled slow start to verify that its checks detect this bug.
 fn is_pace_honored(_pace: &Pace) -> bool {
     !mutants::is_active(Mutant::NoSlowStart)
 }
@@ -96,15 +96,17 @@ impl Fleet {
         Ok(Outcome::Group { group, created })
     }
 
-    /// Returns the stored version that a group has after a change, with the hash of its unrendered files.
+    /// Returns the version that `request` would leave assigned to the group. The hash is that of the version's files
+    /// before variables are replaced.
     ///
     /// # Errors
     /// If the version does not exist.
     pub fn version_to_assign(&self, request: &PutGroup) -> Result<Option<VersionRef>, Rejection> {
         let found = match &request.assign {
             Assign::Keep => {
-                let kept = self.group(&request.name).and_then(|group| group.assigned());
-                kept.map(|kept| self.find_version(&kept.configuration, Some(kept.version)))
+                let current = self.group(&request.name).and_then(|group| group.assigned());
+                current
+                    .map(|current| self.find_version(&current.configuration, Some(current.version)))
             }
             Assign::Nothing => None,
             Assign::Version {

@@ -1,4 +1,4 @@
-//! Read access to the fleet. All iterators are sorted by key.
+//! Read access to the fleet (the replicated state). All iterators are sorted by key.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::records::{
 };
 use crate::rows::{Row, RowKey};
 
-const FIRST: InstanceUid = InstanceUid::nil();
-const LAST: InstanceUid = InstanceUid::max();
+const MIN_UID: InstanceUid = InstanceUid::nil();
+const MAX_UID: InstanceUid = InstanceUid::max();
 
 impl Fleet {
     /// The identity, counters and time of the fleet.
@@ -62,7 +62,7 @@ impl Fleet {
             .map(|(_, agent)| agent)
     }
 
-    /// The number of agent records, with or without a description. `agents.max` limits it.
+    /// The number of agent records, with or without a description. This is the number that `agents.max` limits.
     pub fn agent_records_len(&self) -> usize {
         self.agents.len()
     }
@@ -131,13 +131,13 @@ impl Fleet {
             })
     }
 
-    /// Iterates over the groups whose failures are counted: those of [`Self::running_rollouts`], and those whose version
-    /// settled recently.
+    /// Iterates over the groups whose failures are counted: those of [`Self::running_rollouts`], and those whose
+    /// version settled recently.
     pub fn candidates(
         &self,
         time_ms: u64,
     ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
-        let kept_ms = self.rollout_rules().confirm_timeout_ms;
+        let timeout_ms = self.rollout_rules().confirm_timeout_ms;
         (&self.derived.candidates)
             .into_iter()
             .filter_map(move |(_, name)| {
@@ -145,7 +145,7 @@ impl Fleet {
                 let candidate = rollout.candidate.as_ref()?;
                 let group = self.groups.get(name)?;
                 let settled_ms = candidate.settled_at_ms.unwrap_or(time_ms);
-                (time_ms <= settled_ms.saturating_add(kept_ms))
+                (time_ms <= settled_ms.saturating_add(timeout_ms))
                     .then_some((group, rollout, candidate))
             })
     }
@@ -161,7 +161,8 @@ impl Fleet {
         })
     }
 
-    /// The version that a group runs after its rollout; a quarantined version does not count.
+    /// Returns the version that the group will run once its rollout is complete. If the next version is quarantined,
+    /// this is the settled version.
     pub fn target_version<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref();
@@ -199,17 +200,17 @@ impl Fleet {
         id: DispatchId,
         after: Option<InstanceUid>,
     ) -> impl Iterator<Item = &Arc<Delivery>> {
-        let from = after.map_or(std::ops::Bound::Included((id, FIRST)), |uid| {
+        let from = after.map_or(std::ops::Bound::Included((id, MIN_UID)), |uid| {
             Excluded((id, uid))
         });
-        let to = std::ops::Bound::Included((id, LAST));
+        let to = std::ops::Bound::Included((id, MAX_UID));
         self.deliveries
             .range::<(DispatchId, InstanceUid), _>((from, to))
             .map(|(_, value)| value)
     }
 
     /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.
-    pub fn queued_for(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
+    pub fn queued_dispatches(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
         let range = (agent, DispatchId(0))..=(agent, DispatchId(u64::MAX));
         self.derived
             .queued
@@ -218,8 +219,8 @@ impl Fleet {
     }
 
     /// Iterates over the agents with a held or queued delivery of this dispatch, sorted by uid.
-    pub fn queued_of(&self, id: DispatchId) -> impl Iterator<Item = InstanceUid> {
-        let range = (id, FIRST)..=(id, LAST);
+    pub fn queued_agents(&self, id: DispatchId) -> impl Iterator<Item = InstanceUid> {
+        let range = (id, MIN_UID)..=(id, MAX_UID);
         let queued = &self.derived.queued_by_dispatch;
         queued
             .range::<(DispatchId, InstanceUid), _>(range)
@@ -231,7 +232,7 @@ impl Fleet {
         (&self.derived.sent).into_iter().copied()
     }
 
-    /// All dispatches that are being expanded, oldest first.
+    /// All dispatches whose deliveries are still being created from a selector, oldest first.
     pub fn expanding(&self) -> impl Iterator<Item = DispatchId> {
         (&self.derived.expanding).into_iter().copied()
     }
@@ -268,7 +269,8 @@ impl Fleet {
             .map(|(_, token)| token)
     }
 
-    /// Returns `true` if the node is live in this epoch. Its sessions and leases are only valid then.
+    /// Returns `true` if the node is live and has not registered again since `epoch`. Sessions and leases from that
+    /// epoch are valid only while this holds.
     pub fn is_live(&self, node: NodeId, epoch: Epoch) -> bool {
         self.nodes
             .get(&node)
@@ -280,7 +282,8 @@ impl Fleet {
         self.valid_session(agent).is_some()
     }
 
-    /// Returns the agent's session if its owner is live in its epoch.
+    /// Returns the agent's session if the owning node is live and has not registered again since it claimed the
+    /// session.
     pub fn valid_session(&self, agent: &AgentRecord) -> Option<Session> {
         agent
             .session
@@ -301,8 +304,8 @@ impl Fleet {
             RowKey::BodyMeta(hash) => self.bodies.get(hash).cloned().map(Row::BodyMeta),
             RowKey::BodyPart(..) | RowKey::Audit(_) => None,
             RowKey::Downtime => {
-                let noted = *self.downtime != Downtime::default();
-                noted.then(|| Row::Downtime(Arc::clone(&self.downtime)))
+                let is_recorded = *self.downtime != Downtime::default();
+                is_recorded.then(|| Row::Downtime(Arc::clone(&self.downtime)))
             }
             RowKey::AuditHead => {
                 (self.audit.last > 0).then(|| Row::AuditHead(Arc::clone(&self.audit)))

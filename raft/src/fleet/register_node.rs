@@ -1,7 +1,7 @@
-//! `RegisterNode`: registers a node that starts, with a new epoch.
+//! `RegisterNode`: registers a starting node and gives it a new epoch, a number that grows with each registration.
 //!
-//! Only rows of the node change. Its older sessions are void because their epoch differs, and their sent deliveries
-//! are finished later, in steps.
+//! The rows of the node's agents do not change. The node's earlier sessions become invalid because they carry an older
+//! epoch. Deliveries that it had sent in those sessions are finished by later entries.
 
 use std::sync::Arc;
 

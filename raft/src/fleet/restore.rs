@@ -2,9 +2,10 @@
 //!
 //! It is unknown what the old cluster did after the backup. Therefore:
 //!
-//! - The fleet gets a new lineage, and its fences and epochs jump beyond any that the old cluster can have assigned.
-//! - All sessions become void, and every agent is asked for its full state.
-//! - Queued instructions that may reach an agent at most once are ended.
+//! - The fleet gets a new lineage (the random identity of its history).
+//! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
+//! - All sessions become invalid, and every agent is asked for its full state.
+//! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
 //! - Peers, leases, join tokens, invitations and browser sessions are removed.
 
 use std::sync::Arc;
@@ -21,8 +22,9 @@ use crate::records::{
 };
 use crate::rows::RowKey;
 
-/// The offset for fences and epochs: more than any cluster assigns between a backup and its end.
-pub const JUMP: u64 = 1 << 32;
+/// The amount that a restore adds to fences, epochs and the next node id. No cluster assigns this many values after a
+/// backup.
+pub const RESTORE_OFFSET: u64 = 1 << 32;
 
 /// The parameters of a restore.
 #[derive(Clone, Debug)]
@@ -34,7 +36,7 @@ pub struct Restore {
     /// The current wall time, for display.
     pub wall_ms: u64,
     /// Wall time of the backup. The agents' sessions are assumed to have ended then.
-    pub made_ms: u64,
+    pub backup_ms: u64,
     /// The only node of the new cluster. Tokens that other nodes created themselves are removed.
     pub node: NodeId,
     /// The name of the backup, for the audit record.
@@ -46,18 +48,19 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
-        self.start_cluster(
+        self.start_new_cluster(
             restore,
             ("restore", "cluster.restore"),
-            Self::forget_cluster,
+            Self::reset_membership,
         )
     }
 
     /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
     ///
-    /// The node keeps its key and address. All other members count as removed, so that it can tell them to stop.
+    /// The node keeps its key and address. All other members count as removed, so that the surviving node can instruct
+    /// them to stop if they reconnect.
     pub fn recover(&mut self, restore: &Restore) -> Applied {
-        self.start_cluster(restore, ("recovery", "cluster.recover"), |fleet, cx| {
+        self.start_new_cluster(restore, ("recovery", "cluster.recover"), |fleet, cx| {
             let members = fleet.peers().map(|peer| peer.id);
             let others: Vec<NodeId> = members.filter(|id| *id != restore.node).collect();
             for node in others {
@@ -65,12 +68,12 @@ impl Fleet {
             }
             fleet.drop_member_note(cx, restore.node);
             let kept = (fleet.peers.clone(), fleet.member_notes.clone());
-            fleet.forget_cluster(cx);
+            fleet.reset_membership(cx);
             (fleet.peers, fleet.member_notes) = kept;
         })
     }
 
-    fn start_cluster(
+    fn start_new_cluster(
         &mut self,
         restore: &Restore,
         (actor, action): (&str, &'static str),
@@ -97,7 +100,7 @@ impl Fleet {
         let after = Json::object([("lineage", lineage(restore.lineage))]);
         cx.audit(action, &restore.source, before, after);
         self.start_lineage(restore.lineage);
-        self.void_nodes(&mut cx);
+        self.end_node_epochs(&mut cx);
         reset_members(self, &mut cx);
         if self.last_backup.take().is_some() {
             cx.dirty(RowKey::LastBackup);
@@ -105,7 +108,7 @@ impl Fleet {
         self.remove_other_node_tokens(&mut cx, restore.node);
         self.end_all_browser_sessions(&mut cx);
         self.end_invitations(&mut cx);
-        self.void_sessions(&mut cx, restore.made_ms);
+        self.end_agent_sessions(&mut cx, restore.backup_ms);
         self.end_uncertain_deliveries(&mut cx);
         self.append_audit_record(&mut cx);
         cx.finish(Outcome::Done)
@@ -114,14 +117,14 @@ impl Fleet {
     fn start_lineage(&mut self, lineage: u128) {
         let meta = self.meta_mut();
         meta.lineage = lineage;
-        meta.fence = meta.fence.saturating_add(JUMP);
+        meta.fence = meta.fence.saturating_add(RESTORE_OFFSET);
     }
 
-    fn void_nodes(&mut self, cx: &mut Context<'_>) {
+    fn end_node_epochs(&mut self, cx: &mut Context<'_>) {
         let nodes: Vec<_> = self.nodes().cloned().collect();
         for node in nodes {
             let mut node = Arc::unwrap_or_clone(node);
-            node.epoch = Epoch(node.epoch.0.saturating_add(JUMP));
+            node.epoch = Epoch(node.epoch.0.saturating_add(RESTORE_OFFSET));
             node.live = false;
             node.batch = 0;
             self.put_node(cx, node);
@@ -131,10 +134,10 @@ impl Fleet {
     /// Removes the peers and leases. The ids of future nodes are higher than any that the old cluster can have
     /// assigned.
     ///
-    /// If the old cluster never had more than one node, these rows stay absent.
-    fn forget_cluster(&mut self, cx: &mut Context<'_>) {
+    /// If the backup contains no cluster rows, as for a standalone node, none are created.
+    fn reset_membership(&mut self, cx: &mut Context<'_>) {
         let mut head = (*self.head).clone();
-        head.next_node = self.next_node().saturating_add(JUMP);
+        head.next_node = self.next_node().saturating_add(RESTORE_OFFSET);
         head.floor_ms = 0;
         let had_cluster_rows = self.cluster_keys().next().is_some();
         self.forget_cluster_rows(cx);
@@ -143,8 +146,9 @@ impl Fleet {
         }
     }
 
-    /// Ends all sessions and clears the sequence numbers, because the agents continued with the old cluster.
-    fn void_sessions(&mut self, cx: &mut Context<'_>, made_ms: u64) {
+    /// Ends all sessions and clears the sequence numbers, because the agents may have sent further messages to the old
+    /// cluster after the backup.
+    fn end_agent_sessions(&mut self, cx: &mut Context<'_>, backup_ms: u64) {
         let uids: Vec<InstanceUid> = self.agent_records(None).map(|agent| agent.uid).collect();
         for uid in uids {
             let Some(agent) = self.agent_record(uid) else {
@@ -154,7 +158,7 @@ impl Fleet {
             let owner_died = Released {
                 reason: ReleaseReason::OwnerDied,
                 at_ms: cx.time_ms,
-                wall_ms: made_ms,
+                wall_ms: backup_ms,
                 last_sequence: None,
             };
             if agent.session.take().is_some() {
@@ -181,12 +185,12 @@ impl Fleet {
             })
             .collect();
         for (id, expanding) in ids {
-            let queued: Vec<_> = self.queued_of(id).collect();
+            let queued: Vec<_> = self.queued_agents(id).collect();
             for uid in queued {
                 if let Some(delivery) = self.delivery(id, uid) {
                     let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
-                    let unknown = finished(delivery, cx, unknown);
-                    self.put_delivery(cx, unknown);
+                    let failed = finished(delivery, cx, unknown);
+                    self.put_delivery(cx, failed);
                 }
             }
             if expanding {

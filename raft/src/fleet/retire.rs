@@ -1,6 +1,6 @@
-//! Removes the oldest finished dispatches when there are too many.
+//! Removes the oldest finished dispatches (operators' instructions to agents) when there are too many.
 //!
-//! Large ones take several entries, because each entry can only change a limited number of rows.
+//! A large dispatch is removed over several log entries, because each entry can only change a limited number of rows.
 
 use super::context::Context;
 use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, DISPATCHES_MAX};
@@ -10,7 +10,7 @@ use super::{Fleet, first};
 const PROPOSAL_ROWS: usize = DELIVERIES_STEP + 1;
 
 impl Fleet {
-    /// Makes space for one more dispatch and one step of deliveries, as far as this entry has rows left.
+    /// Makes space for one more dispatch and one step of deliveries, unless this entry reaches its row limit first.
     pub(super) fn retire_oldest_dispatches(&mut self, cx: &mut Context<'_>) {
         while self.is_over_limit() && cx.rows_left() > PROPOSAL_ROWS {
             let Some(oldest) = first(&self.derived.finished) else {

@@ -1,7 +1,8 @@
 //! `RevertGroup`: returns a group to its previous version immediately.
 //!
-//! A rollout that is running or in quarantine is cancelled. If there is none, the version that was settled before is
-//! settled again. Only one previous version is stored. A repeated revert is refused while the rollback is in progress.
+//! If a rollout is running or its version is quarantined, the rollout is cancelled. Otherwise, the group returns to the
+//! version that it ran before its last completed rollout. Only one previous version is stored, and a second revert is
+//! rejected while the rollback is in progress.
 
 use std::sync::Arc;
 
@@ -57,7 +58,7 @@ impl Fleet {
         Ok(self.revert_to(cx, action, stored, rollout, settled))
     }
 
-    /// Settles a version at once, or removes the assignment.
+    /// Assigns `settled` to all members of the group at once. If it is `None`, removes the group's assignment.
     pub(super) fn revert_to(
         &mut self,
         cx: &mut Context<'_>,

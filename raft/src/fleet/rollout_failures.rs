@@ -1,11 +1,12 @@
-//! Counts the failures of a new version, and quarantines it.
+//! Counts the agents on which a new configuration version fails. If there are too many, the version is quarantined,
+//! which means that it is no longer offered.
 //!
 //! An agent counts as failed if it reports that the version failed, or stays unhealthy with it. If too many agents of
 //! a group fail during the rollout, the same entry quarantines the version, so that no further agent is offered it.
 //!
-//! After the version has settled, all agents may have it, and other causes of bad health become more likely, such as
-//! rebooting hosts. The limit then grows with the group. Since `apply` does not know the size of the group, the duty
-//! `rollout` proposes the count.
+//! Once the version has settled (its rollout is complete), all agents may have it, and other causes of bad health
+//! become more likely, such as rebooting hosts. The failure limit then grows with the group. `apply` does not track the
+//! size of the group, so the background task `rollout` includes the size in its proposal.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::records::{
 };
 
 /// Rows that one failure may change: the group, its rollout, and the audit record of a quarantine. From
-/// [`SAFETY_LEVEL`] on, also the record of the rollout.
+/// [`SAFETY_LEVEL`] on, the rollout record needs one more row.
 const ROWS_PER_FAILURE: usize = 2 + AUDIT_ROWS;
 
 /// A failure reported by an agent.
@@ -70,7 +71,7 @@ impl Fleet {
             return;
         }
         candidate.failed.push(uid);
-        self.note_failure(cx, &group.name, &failure.counted(uid));
+        self.add_failure(cx, &group.name, &failure.to_counted(uid));
         if candidate.settled_at_ms.is_none()
             && let Some(gate) = self.exceeded_gate(&group, candidate, 0)
         {
@@ -79,7 +80,8 @@ impl Fleet {
         self.put_rollout(cx, rollout);
     }
 
-    /// Adds a failure to a rollout that is rolling back, because offers were in flight when it was stopped.
+    /// Adds a failure to a rollout that is already rolling back. Such failures come from offers that were in flight
+    /// when the rollout was stopped.
     fn record_late_failure(
         &mut self,
         cx: &mut Context<'_>,
@@ -98,7 +100,7 @@ impl Fleet {
             .filter(|open| open.state == RolloutState::RollingBack)
             .cloned()
         {
-            self.note_failure(cx, &open.group, &failure.counted(uid));
+            self.add_failure(cx, &open.group, &failure.to_counted(uid));
         }
     }
 
@@ -123,13 +125,14 @@ impl Fleet {
         let Some(mut record) = self.open_rollout(&group.name).map(|open| (**open).clone()) else {
             return;
         };
-        // Each withdrawal wakes all nodes, so an agent must not fail and recover forever.
-        let reported: u64 = record
+        // Each withdrawal wakes all nodes, so withdrawals stop after `FAILURES_MAX` reported failures. Otherwise, an
+        // agent that keeps failing and recovering could wake them forever.
+        let reported_failures: u64 = record
             .failures
             .iter()
             .map(|failure| u64::from(failure.agents))
             .sum();
-        if record.to.hash != hash || reported > FAILURES_MAX as u64 {
+        if record.to.hash != hash || reported_failures > FAILURES_MAX as u64 {
             return;
         }
         let mut rollout = self.rollout_of(&group.name);
@@ -144,7 +147,8 @@ impl Fleet {
         self.put_rollout_record(cx, record);
     }
 
-    /// Counts agents that stay unhealthy. The limit depends on the number of connected members.
+    /// Counts agents that stay unhealthy as failed. The failure limit depends on `members`, the number of connected
+    /// agents in the group.
     pub(super) fn count_failures(
         &mut self,
         cx: &mut Context<'_>,
@@ -176,7 +180,7 @@ impl Fleet {
                 text,
                 is_unhealthy: true,
             };
-            self.note_failure(cx, &group.name, &counted);
+            self.add_failure(cx, &group.name, &counted);
         }
         if let Some(gate) = self.exceeded_gate(group, candidate, members) {
             let text = self.error_text(last, hash);
@@ -186,7 +190,8 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Stops a running rollout below the limits of its gates. Returns `None` without a change if no agent has failed.
+    /// Stops a running rollout although it has not exceeded any of its failure limits (gates). Returns `None` without a
+    /// change if no agent has failed.
     pub(super) fn fail_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -204,7 +209,8 @@ impl Fleet {
         Some(Outcome::Done)
     }
 
-    /// Pauses the rollout or quarantines its version, as its plan says. `text` is the last error.
+    /// Pauses the rollout or quarantines its version, depending on the rollout's plan. `text` is the most recent error
+    /// message.
     fn stop_at_gate(
         &mut self,
         cx: &mut Context<'_>,
@@ -234,7 +240,7 @@ impl Fleet {
                 text,
             )
         };
-        let reason = reason(failures, text);
+        let reason = failure_reason(failures, text);
         if let Some(record) = record {
             if record
                 .staged_plan()
@@ -254,7 +260,7 @@ impl Fleet {
         self.quarantine(cx, group, rollout, failures, reason);
     }
 
-    /// The error text of a failed agent.
+    /// Returns the most specific error message that a failed agent has reported.
     fn error_text(&self, uid: Option<InstanceUid>, hash: ConfigHash) -> Arc<str> {
         let agent = uid.and_then(|uid| self.agents.get(&uid));
         let health = agent.and_then(|agent| agent.health.as_ref());
@@ -346,8 +352,10 @@ impl Fleet {
 }
 
 impl ReportedFailure {
-    /// Returns the version that a report shows as failed: the agent reported FAILED for it, or returned to another
-    /// one. A repeated report is not a new failure.
+    /// Returns the new failure, if any, that a report added to the agent's record.
+    ///
+    /// A version has failed if the agent reported FAILED for it, or returned to another version. A repeated report is
+    /// not a new failure.
     pub(super) fn of(before: &AgentRecord, after: &AgentRecord) -> Option<Self> {
         let (old, new) = (&before.config, &after.config);
         let hash = new.failed_hash?;
@@ -360,7 +368,7 @@ impl ReportedFailure {
         })
     }
 
-    fn counted(&self, agent: InstanceUid) -> CountedFailure<'_> {
+    fn to_counted(&self, agent: InstanceUid) -> CountedFailure<'_> {
         CountedFailure {
             hash: self.hash,
             agent,
@@ -375,7 +383,7 @@ pub(super) fn to_config_hash(hash: Option<&[u8]>) -> Option<ConfigHash> {
     <[u8; 32]>::try_from(hash?).ok().map(ConfigHash)
 }
 
-fn reason(failures: u32, text: &str) -> Arc<str> {
+fn failure_reason(failures: u32, text: &str) -> Arc<str> {
     let agents = if failures == 1 { "agent" } else { "agents" };
     let prefix = Quarantined::LAST_ERROR_PREFIX;
     let reason = format!("{failures} {agents} failed, {prefix}{text}");

@@ -1,8 +1,8 @@
 //! Finds agents by a selector.
 //!
-//! Equality comparisons use an inverted index, so that a page costs the same in a small fleet and in a large one. The
-//! index returns candidates, which are then checked with the selector. Selectors without equality comparisons check
-//! all agents.
+//! Equality comparisons use an inverted index, so that fetching a page of results takes the same time in a small fleet
+//! and in a large one. The index returns candidates, which are then checked with the selector. Selectors without
+//! equality comparisons check all agents.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,9 +31,10 @@ pub struct SearchStep<'a> {
     pub next: Option<InstanceUid>,
 }
 
-/// Which index lists to use.
+/// The lists of the inverted index that a search reads, and how they are combined.
 #[derive(Debug, PartialEq, Eq)]
 enum SearchPlan {
+    /// Agents that are in the list of this term.
     One(TermHash),
     /// Agents that are in all of these.
     All(Vec<SearchPlan>),
@@ -65,8 +66,8 @@ impl Fleet {
 
     /// Iterates over the agents with this name, sorted by uid.
     pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        let posting = field_posting(Field::Name, name);
-        let seek = move |from| self.derived.postings.seek(posting, from);
+        let term = field_hash(Field::Name, name);
+        let seek = move |from| self.derived.postings.seek(term, from);
         let uids = std::iter::successors(seek(InstanceUid::nil()), move |uid| {
             successor(*uid).and_then(seek)
         });
@@ -157,19 +158,19 @@ impl SearchPlan {
     }
 
     fn of_term(term: &Term) -> Option<SearchPlan> {
-        let posting = |value: &str| match &term.key {
-            Key::Field(field) => Some(field_posting(*field, value)),
-            // A server label hides the reported one, so both kinds of keys lead to the same agents.
-            Key::Label(key) | Key::Server(key) => Some(label_posting(key, value)),
-            // Hidden reported labels are not indexed.
+        let hash_of = |value: &str| match &term.key {
+            Key::Field(field) => Some(field_hash(*field, value)),
+            // A server label overrides a reported label with the same key, so one list serves both kinds of keys.
+            Key::Label(key) | Key::Server(key) => Some(label_hash(key, value)),
+            // A reported label that a server label overrides is not in the index, so the index could miss agents.
             Key::Reported(_) => None,
         };
         match &term.test {
-            Test::Is(value) => posting(value).map(SearchPlan::One),
+            Test::Is(value) => hash_of(value).map(SearchPlan::One),
             Test::In(values) => {
                 let plans: Option<Vec<SearchPlan>> = values
                     .iter()
-                    .map(|value| posting(value).map(SearchPlan::One))
+                    .map(|value| hash_of(value).map(SearchPlan::One))
                     .collect();
                 plans.map(SearchPlan::Any)
             }
@@ -180,7 +181,7 @@ impl SearchPlan {
     /// Returns a candidate that is equal to or greater than `from`. No agent between `from` and the candidate matches.
     fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
         match self {
-            SearchPlan::One(posting) => derived.postings.seek(*posting, from),
+            SearchPlan::One(term) => derived.postings.seek(*term, from),
             SearchPlan::All(plans) => plans
                 .iter()
                 .try_fold(from, |from, plan| plan.seek(derived, from)),
@@ -215,8 +216,8 @@ impl Derived {
         {
             return;
         }
-        let before = old.map(postings).unwrap_or_default();
-        let after = new.map(postings).unwrap_or_default();
+        let before = old.map(term_hashes).unwrap_or_default();
+        let after = new.map(term_hashes).unwrap_or_default();
         if let Some(old) = old {
             for removed in before.difference(&after) {
                 self.postings.remove(*removed, old.uid);
@@ -230,8 +231,8 @@ impl Derived {
     }
 }
 
-/// All index entries of an agent.
-fn postings(record: &AgentRecord) -> BTreeSet<TermHash> {
+/// Returns the hashes of all terms under which an agent is indexed.
+fn term_hashes(record: &AgentRecord) -> BTreeSet<TermHash> {
     let description = &record.description;
     let fields = [
         (Field::Name, &description.name),
@@ -240,36 +241,36 @@ fn postings(record: &AgentRecord) -> BTreeSet<TermHash> {
     ];
     let server = record.server_labels.iter();
     let reported = description.labels.iter().filter(|label| {
-        let hidden = record
+        let is_overridden = record
             .server_labels
             .iter()
             .any(|(key, _)| *key == label.key);
-        label.scalar && !hidden
+        label.scalar && !is_overridden
     });
     fields
         .into_iter()
-        .map(|(field, value)| field_posting(field, value))
-        .chain(server.map(|(key, value)| label_posting(key, value)))
-        .chain(reported.map(|label| label_posting(&label.key, &label.value)))
+        .map(|(field, value)| field_hash(field, value))
+        .chain(server.map(|(key, value)| label_hash(key, value)))
+        .chain(reported.map(|label| label_hash(&label.key, &label.value)))
         .collect()
 }
 
-fn field_posting(field: Field, value: &str) -> TermHash {
+fn field_hash(field: Field, value: &str) -> TermHash {
     let tag = match field {
         Field::Name => 1,
         Field::AgentType => 2,
         Field::AgentVersion => 3,
     };
-    posting(tag, "", value)
+    hash_term(tag, "", value)
 }
 
-pub(super) fn label_posting(key: &str, value: &str) -> TermHash {
-    posting(0, key, value)
+pub(super) fn label_hash(key: &str, value: &str) -> TermHash {
+    hash_term(0, key, value)
 }
 
-/// Hashes a search term: FNV-1a over a tag, the key, a byte that does not occur in UTF-8, and the value. Both halves
-/// of the result are combined.
-fn posting(tag: u8, key: &str, value: &str) -> TermHash {
+/// Hashes a search term: FNV-1a over a tag, the key, a byte that does not occur in UTF-8, and the value. The 64-bit
+/// result is folded to 32 bits with XOR.
+fn hash_term(tag: u8, key: &str, value: &str) -> TermHash {
     let bytes = [tag].into_iter().chain(key.bytes());
     let sum = bytes
         .chain([0xff])

@@ -1,6 +1,6 @@
 //! `SetLabels`: replaces the labels that operators gave an agent. This may change the agent's group.
 //!
-//! Labels of the enrollment token are always kept, because they identify the owner of the agent.
+//! Labels of the enrollment token are always kept, because they identify the team or system that the agent belongs to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Fleet {
         }
         let mut agent = (**stored).clone();
         agent.server_labels = labels;
-        // This only happens if an older version stored a report without leaving space for these labels.
+        // This only happens if an older version of Ampora stored a report without leaving space for these labels.
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
             return Err(Rejection::TooLarge("record".into()));
         }

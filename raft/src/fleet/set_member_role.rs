@@ -1,7 +1,7 @@
-//! `SetMemberRole`: stores the role that an operator wants a member to have.
+//! `SetMemberRole`: stores the role (voter or learner) that an operator wants a member to have.
 //!
-//! The leader changes the membership accordingly, with entries of consensus itself. The stored role also applies to
-//! future leaders.
+//! The leader changes the membership accordingly, with separate Raft membership entries. Because the role is stored,
+//! later leaders respect it too.
 
 use super::Fleet;
 use super::audit::Json;

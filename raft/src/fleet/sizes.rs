@@ -1,8 +1,8 @@
 //! Computes upper bounds for the sizes of encoded records and operations.
 //!
-//! `apply` makes decisions based on them, so they must not depend on an encoding library. A number counts 9 bytes
-//! (the longest varint). A text or byte string counts its length and 1 byte, or 9 if it is longer than 250 bytes. An
-//! option or tag counts 1, a hash 33 and a uid 17 bytes.
+//! `apply` accepts or rejects changes based on these sizes, so they must not depend on an encoding library. A number
+//! counts as 9 bytes (the longest varint). A string counts as its length plus a prefix of 1 byte, or of 9 bytes if the
+//! string is longer than 250 bytes. An option or enum tag counts as 1 byte, a hash as 33 bytes, and a uid as 17 bytes.
 
 use crate::proposal::{
     Assign, ChangeRegion, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal,
@@ -20,8 +20,8 @@ const UID: usize = 17;
 const SESSION: usize = 3 * NUMBER + 2;
 const RELEASED: usize = 3 * NUMBER + 3;
 
-/// The length of a text up to this size is encoded in one byte.
-const SHORT_MAX: usize = 250;
+/// The longest string whose length is encoded in one byte.
+const SHORT_STRING_MAX: usize = 250;
 
 /// An upper bound for the size of an encoded agent record.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
@@ -54,7 +54,7 @@ pub fn record_bytes(agent: &AgentRecord) -> usize {
         + texts(&agent.custom_capabilities)
 }
 
-/// An upper bound for the size of an encoded description. Used to decide which labels to cut.
+/// An upper bound for the size of an encoded description. Used to decide which labels do not fit.
 pub fn description_bytes(description: &Description) -> usize {
     let labels = description.labels.iter();
     text(&description.name)
@@ -101,7 +101,7 @@ fn origin_bytes(origin: &Origin) -> usize {
     text(&origin.actor) + text(&origin.request_id) + 1 + key
 }
 
-fn move_bytes(to: &RolloutMove) -> usize {
+fn step_bytes(to: &RolloutMove) -> usize {
     match to {
         RolloutMove::Count { unhealthy, .. } => NUMBER + unhealthy.len() * UID,
         RolloutMove::FirstBatch(agents) => NUMBER + agents.len() * UID,
@@ -147,7 +147,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::ForgetAgent { .. } => UID + 1 + NUMBER,
         Proposal::Retention(request) => 1 + retention_bytes(request),
         Proposal::CreateVersionAfter { version, .. } => NUMBER + version_bytes(version),
-        Proposal::MoveRollout(step) => text(&step.group) + 3 * NUMBER + 1 + move_bytes(&step.to),
+        Proposal::MoveRollout(step) => text(&step.group) + 3 * NUMBER + 1 + step_bytes(&step.to),
         Proposal::ForgetFailures(request) => HASH + NUMBER + request.agents.len() * UID,
         Proposal::LiftQuarantine { name, .. } | Proposal::RevertGroup { name, .. } => {
             text(name) + 1 + NUMBER
@@ -194,7 +194,7 @@ fn node_bytes(node: &RegisterNode) -> usize {
         &node.opamp_address,
         &node.admin_address,
     ];
-    NUMBER + texts.into_iter().map(|one| text(one)).sum::<usize>()
+    NUMBER + texts.into_iter().map(|value| text(value)).sum::<usize>()
 }
 
 fn note_bytes(note: &RolloutNote) -> usize {
@@ -206,7 +206,7 @@ fn region_bytes(change: &ChangeRegion) -> usize {
         let addresses: usize = roster.addresses.iter().map(|address| text(address)).sum();
         UID + 3 * NUMBER + roster.keys.len() * HASH + addresses
     });
-    let rest = match &change.step {
+    let step = match &change.step {
         RegionStep::Invite(invitation) => {
             HASH + (3 + invitation.rollouts.len()) * NUMBER
                 + 4
@@ -222,7 +222,7 @@ fn region_bytes(change: &ChangeRegion) -> usize {
         | RegionStep::UpdateRegion(_)
         | RegionStep::UpdateInvited(_) => 0,
     };
-    text(&change.name) + 2 + change.own_name.as_deref().map_or(0, text) + roster + rest
+    text(&change.name) + 2 + change.own_name.as_deref().map_or(0, text) + roster + step
 }
 
 fn start_bytes(start: &StartRollout) -> usize {
@@ -318,7 +318,7 @@ fn target_bytes(target: &Target) -> usize {
 }
 
 fn dispatch_move_bytes(to: &DispatchMove) -> usize {
-    let (agents, unhealthy) = to.lists();
+    let (agents, unhealthy) = to.agent_lists();
     1 + 4 * NUMBER + (agents.len() + unhealthy.len()) * UID
 }
 
@@ -372,6 +372,10 @@ fn text(value: &str) -> usize {
 }
 
 fn bytes(value: &[u8]) -> usize {
-    let length = if value.len() <= SHORT_MAX { 1 } else { NUMBER };
+    let length = if value.len() <= SHORT_STRING_MAX {
+        1
+    } else {
+        NUMBER
+    };
     length + value.len()
 }

@@ -1,4 +1,5 @@
-//! `StageBody`: stores one part of a configuration body. Parts can arrive in any order, and are only kept on disk.
+//! `StageBody`: stores one part of a body (the uploaded content of a configuration version). Parts can arrive in any
+//! order, and are only kept on disk.
 
 use super::context::Context;
 use super::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_MAX};
@@ -61,7 +62,7 @@ impl Fleet {
 
 impl BodyMeta {
     /// Returns `true` if all parts are stored.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.present.count_ones() == u32::from(self.parts)
     }
 }

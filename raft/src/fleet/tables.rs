@@ -1,4 +1,5 @@
-//! Write access to the tables. Each function also updates the indices, and reports the changed row.
+//! Write access to the tables of the replicated state. Each function also updates the indices, and marks the changed
+//! row as dirty so that it is written to the store.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::records::{
 use crate::rows::{IdempotencyRow, RowKey};
 
 impl Fleet {
-    /// Returns the global data mutably. `apply` detects the change and reports the row.
+    /// Returns the fleet's metadata for modification. `apply` detects the change and reports the row.
     pub(super) fn meta_mut(&mut self) -> &mut FleetMeta {
         Arc::make_mut(&mut self.meta)
     }
@@ -148,7 +149,7 @@ impl Fleet {
         let id = Arc::clone(&token.id);
         if let Some(old) = self.tokens.get(&id) {
             let old = Arc::clone(old);
-            self.derived.forget_token(&old);
+            self.derived.unindex_token(&old);
             self.end_browser_sessions(cx, &id);
         }
         self.derived.index_token(&token);
@@ -195,7 +196,7 @@ impl Fleet {
         self.dispatches.insert_cow(dispatch.id, Arc::new(dispatch));
     }
 
-    /// Changes a dispatch, then marks it as done if no deliveries are open.
+    /// Changes a dispatch, then marks it as done if it is active and has no queued or sent deliveries left.
     pub(super) fn change_dispatch(
         &mut self,
         cx: &mut Context<'_>,
@@ -240,10 +241,10 @@ impl Fleet {
         });
         self.change_dispatch(cx, key.0, |dispatch| {
             if let Some(old) = old {
-                let count = dispatch.counts.of(&old);
+                let count = dispatch.counts.counter_mut(&old);
                 *count = count.saturating_sub(1);
             }
-            let count = dispatch.counts.of(&new);
+            let count = dispatch.counts.counter_mut(&new);
             *count = count.saturating_add(1);
         });
     }
@@ -255,7 +256,7 @@ impl Fleet {
         key: (DispatchId, InstanceUid),
     ) -> Option<Arc<Delivery>> {
         let delivery = self.deliveries.remove_cow(&key)?;
-        self.derived.forget_delivery(key);
+        self.derived.unindex_delivery(key);
         cx.dirty(RowKey::Delivery(key.0, key.1));
         Some(delivery)
     }
@@ -307,7 +308,7 @@ impl Derived {
         }
     }
 
-    pub(super) fn forget_token(&mut self, token: &Token) {
+    pub(super) fn unindex_token(&mut self, token: &Token) {
         self.token_hashes
             .remove_cow(&(token.hash, Arc::clone(&token.id)));
         if let Some(at_ms) = token.expires_at_ms {
@@ -328,29 +329,30 @@ impl Derived {
         let deadline = (dispatch.expires_at_ms, dispatch.id);
         let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let done = matches!(dispatch.state, DispatchState::Done { .. });
-        set(&mut self.expiry, deadline, dispatch.counts.queued > 0);
+        update_index(&mut self.expiry, deadline, dispatch.counts.queued > 0);
         let has_selector = dispatch.target.selector().is_some();
         let is_bulk = dispatch.target.bulk().is_some();
-        set(&mut self.expanding, dispatch.id, expanding && has_selector);
-        set(&mut self.open_bulk, dispatch.id, is_bulk && !done);
-        set(&mut self.finished, dispatch.id, done);
+        update_index(&mut self.expanding, dispatch.id, expanding && has_selector);
+        update_index(&mut self.open_bulk, dispatch.id, is_bulk && !done);
+        update_index(&mut self.finished, dispatch.id, done);
     }
 
     pub(super) fn index_delivery(&mut self, key: (DispatchId, InstanceUid), state: &DeliveryState) {
         let queued = state.is_pending();
-        set(&mut self.queued, (key.1, key.0), queued);
-        set(&mut self.queued_by_dispatch, key, queued);
-        set(&mut self.sent, key, *state == DeliveryState::Sent);
+        update_index(&mut self.queued, (key.1, key.0), queued);
+        update_index(&mut self.queued_by_dispatch, key, queued);
+        update_index(&mut self.sent, key, *state == DeliveryState::Sent);
     }
 
-    fn forget_delivery(&mut self, key: (DispatchId, InstanceUid)) {
+    fn unindex_delivery(&mut self, key: (DispatchId, InstanceUid)) {
         self.queued.remove_cow(&(key.1, key.0));
         self.queued_by_dispatch.remove_cow(&key);
         self.sent.remove_cow(&key);
     }
 }
 
-fn set<K: Ord + Clone>(index: &mut super::Index<K>, key: K, present: bool) {
+/// Inserts the key if `present` is `true`, and removes it otherwise.
+fn update_index<K: Ord + Clone>(index: &mut super::Index<K>, key: K, present: bool) {
     if present == index.contains(&key) {
         return;
     }
@@ -362,8 +364,8 @@ fn set<K: Ord + Clone>(index: &mut super::Index<K>, key: K, present: bool) {
 }
 
 impl Counts {
-    /// The counter for a state.
-    pub(super) fn of(&mut self, state: &DeliveryState) -> &mut u32 {
+    /// Returns the counter for deliveries in this state.
+    pub(super) fn counter_mut(&mut self, state: &DeliveryState) -> &mut u32 {
         match state {
             DeliveryState::Held | DeliveryState::Queued => &mut self.queued,
             DeliveryState::Sent => &mut self.sent,

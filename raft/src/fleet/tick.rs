@@ -1,7 +1,7 @@
 //! `Tick`: updates the liveness of all nodes in one entry, however many agents they own.
 //!
-//! If the entry has too few rows for all dead nodes, the next tick marks the rest. A renewal that is not rejected
-//! always takes effect.
+//! An entry may change only a limited number of rows. If that is too few to mark all expired nodes dead, the next tick
+//! marks the rest. A renewal that is not rejected always takes effect.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::Liveness;
 
-/// Rows that marking a node dead changes, in addition to its leases: the node and its liveness.
+/// The number of rows that change when a node is marked dead, apart from its named leases: the node and its liveness.
 const DEATH_ROWS: usize = 2;
 
 impl Fleet {
@@ -55,30 +55,31 @@ impl Fleet {
         self.put_liveness(cx, node, liveness);
     }
 
-    /// Creates leases for live nodes without one. Such a node has just registered, or was the only node.
+    /// Creates leases for live nodes without one. Such a node has just registered, or has been the only node of the
+    /// cluster.
     fn begin_liveness(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
         let lacks_lease = |node: &&NodeId| {
             let lease = self.liveness(**node);
             lease.is_none_or(|lease| lease.ttl_ms == 0)
         };
         let live = (&self.nodes).into_iter().filter(|(_, node)| node.live);
-        let new: Vec<NodeId> = live
+        let without_lease: Vec<NodeId> = live
             .map(|(id, _)| id)
             .filter(lacks_lease)
             .take(cx.rows_left())
             .copied()
             .collect();
-        for node in new {
+        for node in without_lease {
             self.renew(cx, node, ttl_ms);
         }
     }
 
     fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
-        let due = (&self.liveness)
+        let expired = (&self.liveness)
             .into_iter()
             .filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
-        let due: Vec<NodeId> = due.map(|(node, _)| *node).collect();
-        for id in due {
+        let expired: Vec<NodeId> = expired.map(|(node, _)| *node).collect();
+        for id in expired {
             let live = self.nodes.get(&id).filter(|node| node.live);
             let Some(node) = live.map(Arc::clone) else {
                 continue;

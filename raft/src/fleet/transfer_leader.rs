@@ -1,7 +1,7 @@
 //! `TransferLeader`: records an operator's request to transfer leadership.
 //!
-//! The fleet does not change. The node that made the proposal carries out the transfer, unless the term in the
-//! outcome has passed.
+//! The fleet does not change. The node that made the proposal carries out the transfer, unless a later Raft term than
+//! the one in the outcome has begun.
 
 use super::Fleet;
 use super::audit::Json;
@@ -17,9 +17,9 @@ impl Fleet {
         to: Option<NodeId>,
         term: u64,
     ) -> Result<Outcome, Rejection> {
-        let unknown =
+        let is_unknown =
             |node: &NodeId| self.nodes.get(node).is_none() && self.peers.get(node).is_none();
-        if let Some(unknown) = to.filter(unknown) {
+        if let Some(unknown) = to.filter(is_unknown) {
             return Err(Rejection::UnknownNode(unknown));
         }
         if to.is_none() || to != before {

@@ -1,4 +1,4 @@
-//! Variables of groups.
+//! Stores the variables of groups. *Rendering* replaces them in the files of a version, which is the *template*.
 //!
 //! An assignment refers to a version by the hash of its rendered files. To rollouts, quarantines and agents, a change
 //! of a value is therefore a new version like any other.
@@ -41,7 +41,7 @@ impl Fleet {
             .filter(move |rendering| rendering.hash == hash)
             .filter(|rendering| {
                 self.body(&rendering.template)
-                    .is_some_and(|body| body.is_whole())
+                    .is_some_and(|body| body.is_complete())
             })
     }
 
@@ -63,7 +63,8 @@ impl Fleet {
             .find(|rendering| rendering.hash == version.hash && rendering.template == template)
     }
 
-    /// Returns the version to assign with the hash of its rendered files, if the proposer had the current inputs.
+    /// Returns the version to assign, with the hash of its rendered files. Fails if the proposer rendered an outdated
+    /// version or used outdated values.
     pub(super) fn rendered_version(
         &self,
         request: &PutGroup,

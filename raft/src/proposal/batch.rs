@@ -1,4 +1,5 @@
-//! Batches of claims, releases and reports of one node.
+//! The batches in which a node takes ownership of agents (*claims*), gives it up (*releases*), and passes on their
+//! reports.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::records::{AgentUpdate, ReleaseReason, Transport};
 pub struct NodeBatch {
     /// The node that sends the batch.
     pub node: NodeId,
-    /// The epoch. A node with another epoch is fenced.
+    /// The node's epoch. The batch is rejected unless this epoch is live.
     pub epoch: Epoch,
     /// The number of the batch. Numbers start at 1 in each epoch and have no gaps.
     pub number: u64,
@@ -43,7 +44,7 @@ pub enum SessionOp {
     Claim {
         /// The agent.
         uid: InstanceUid,
-        /// The fence that the node read, if any.
+        /// The fence of the session that the node expects to replace, if any.
         expect: Option<Fence>,
         /// The agent's transport.
         transport: Transport,
@@ -85,18 +86,19 @@ pub enum SessionOp {
         /// The limit of agents per token (`agents.max_per_token`). Further agents are rejected.
         per_token_max: Option<u32>,
     },
-    /// Claims an agent without a description together with its first report.
+    /// Claims an agent that has no description yet, and applies its first report in the same step.
     ///
     /// The agent is therefore never visible in the fleet without a description. Requires
     /// [`crate::fleet::SAFETY_LEVEL`].
     ClaimDescribed {
         /// The agent.
         uid: InstanceUid,
-        /// The fence that the node read, if any.
+        /// The fence of the session that the node expects to replace, if any.
         expect: Option<Fence>,
         /// The agent's transport.
         transport: Transport,
-        /// Used only if the fleet has no description, because a report from another node may be newer.
+        /// The agent's first report. It is ignored if the fleet already has a description, because a report from
+        /// another node may be newer.
         first: Box<AgentUpdate>,
     },
 }

@@ -1,4 +1,4 @@
-//! Proposals that create and advance a dispatch.
+//! Proposals that create and advance a dispatch: an operator's instruction, which has one *delivery* per agent.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub struct CreateDispatch {
 pub struct MarkDeliveries {
     /// The node that sends the marks.
     pub node: NodeId,
-    /// The epoch. A node with another epoch is fenced.
+    /// The node's epoch. The marks are rejected unless this epoch is live.
     pub epoch: Epoch,
     /// The marks, at most 256.
     pub marks: Vec<Mark>,
@@ -43,16 +43,16 @@ pub struct Mark {
 /// The states that a node can set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarkTo {
-    /// Queued deliveries become sent. Rejected unless `fence` belongs to the agent's current session.
+    /// Marks a queued delivery as sent. Rejected unless `fence` belongs to the agent's current session.
     Sent {
         /// The fence of the session.
         fence: Fence,
         /// The pushed configuration, if any.
         hash: Option<ConfigHash>,
     },
-    /// Sent deliveries succeed.
+    /// Marks a sent delivery as succeeded.
     Succeeded,
-    /// Queued or sent deliveries fail.
+    /// Marks a queued or sent delivery as failed.
     Failed(DeliveryError),
 }
 
@@ -65,7 +65,7 @@ pub enum DispatchMove {
     Add(Vec<InstanceUid>),
     /// Queues held deliveries.
     Release {
-        /// The number of the current batch, which is extended, or of the next one, which is opened.
+        /// The number of the batch. The current number extends the current batch; the next number opens a new batch.
         batch: u32,
         /// The agents.
         agents: Vec<InstanceUid>,
@@ -74,7 +74,7 @@ pub enum DispatchMove {
     },
     /// Fails the pending deliveries of these agents, unless they are connected.
     Skip(Vec<InstanceUid>),
-    /// Releases nothing more, and cancels pending deliveries.
+    /// Stops releasing held deliveries, and cancels those that are pending.
     Stop {
         /// The reason. Only the first one is kept.
         reason: StopReason,
@@ -85,7 +85,7 @@ pub enum DispatchMove {
 
 impl DispatchMove {
     /// The agents whose deliveries change, and the agents that are reported as unhealthy.
-    pub(crate) fn lists(&self) -> (&[InstanceUid], &[InstanceUid]) {
+    pub(crate) fn agent_lists(&self) -> (&[InstanceUid], &[InstanceUid]) {
         match self {
             Self::Add(agents) | Self::Skip(agents) => (agents, &[]),
             Self::Release {

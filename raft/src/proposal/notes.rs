@@ -63,9 +63,9 @@ pub enum SnapshotStep {
 pub struct NoteProgress {
     /// The highest log index that each member has confirmed. At most [`crate::fleet::limits::CONFIRMED_MAX`] members.
     ///
-    /// An index of 0 removes a member that starts again with an empty log.
+    /// An index of 0 removes the member from the record, so that it can start again with an empty log.
     pub confirmed: Vec<(NodeId, u64)>,
-    /// The digest of the leader's state after the entry at this index.
+    /// A log index, and the digest of the leader's state after the entry at that index.
     pub digest: Option<(u64, u128)>,
     /// Whether each node computes the digest of its state after this entry.
     pub takes_digest: bool,

@@ -8,7 +8,7 @@ use crate::fleet::{SAFETY_LEVEL, SCALE_LEVEL};
 pub enum ProposerKind {
     /// Operators. Changes leave an audit record.
     Operator,
-    /// Operators, as a preparation for a proposal that leaves the audit record.
+    /// Operators, without an audit record. The proposal only prepares a later one, which is audited.
     Preparation,
     /// Only nodes.
     System,

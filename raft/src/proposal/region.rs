@@ -1,4 +1,4 @@
-//! Changes to the connections with other clusters. Variants are only appended.
+//! Changes to the connections with other clusters, which are called *regions*. Variants are only appended.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::records::{Invitation, Region, Roster};
 pub struct ChangeRegion {
     /// The name of the other cluster.
     pub name: Arc<str>,
-    /// The name that this cluster must have. A cluster without a name takes it.
+    /// The name that this cluster must have. If this cluster has no name yet, it adopts this one.
     pub own_name: Option<Arc<str>>,
     /// The change.
     pub step: RegionStep,
@@ -32,15 +32,15 @@ pub enum RegionStep {
     Add(Region),
     /// Removes a region.
     Remove,
-    /// Records the roster that a region has reported, unless a later one is known.
+    /// Records the roster (node keys and addresses) that a region has reported, unless a newer roster is stored.
     UpdateRegion(Roster),
-    /// Records the roster that an invited cluster has reported, unless a later one is known.
+    /// Records the roster that an invited cluster has reported, unless a newer roster is stored.
     UpdateInvited(Roster),
     /// Records that an operator sends this version of a configuration, with its secrets, to a region.
     SendVersion(Arc<str>, u32),
     /// Starts a rollout for an invited cluster.
     StartRollout(Box<StartRollout>),
-    /// Steers a rollout that an invited cluster controls.
+    /// Applies a command to a rollout that an invited cluster controls.
     SteerRollout(RolloutId, RolloutCommand),
 }
 
@@ -61,7 +61,7 @@ impl RegionStep {
         }
     }
 
-    /// Returns `true` if nodes propose the step on their own.
+    /// Returns `true` if the step updates a roster, which nodes propose without an operator.
     pub(super) fn is_update(&self) -> bool {
         matches!(self, Self::UpdateRegion(_) | Self::UpdateInvited(_))
     }

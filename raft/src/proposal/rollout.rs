@@ -58,7 +58,7 @@ pub struct MoveRollout {
 /// A step of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutMove {
-    /// Offers the next version to all agents below the threshold.
+    /// Offers the next version to all agents whose placement is below the threshold.
     Window {
         /// The threshold. It never decreases.
         threshold: u64,
@@ -80,8 +80,8 @@ pub enum RolloutMove {
     FirstBatch(Vec<InstanceUid>),
     /// Advances a staged plan. Requires [`crate::fleet::SAFETY_LEVEL`].
     Stage(StageMove),
-    /// Stops the rollout like a gate: all agents that it could reach have failed, but they are fewer than the limit.
-    /// Requires [`crate::fleet::SAFETY_LEVEL`].
+    /// Stops the rollout as a gate would. Used if every reachable agent has failed, but there are too few of them to
+    /// reach the limit of failures. Requires [`crate::fleet::SAFETY_LEVEL`].
     Fail,
 }
 
@@ -90,9 +90,9 @@ pub enum RolloutMove {
 pub enum StageMove {
     /// Opens the next stage.
     Open {
-        /// The threshold that covers its percentage. The group's threshold never decreases.
+        /// The threshold that covers the percentage of the stage. The group's threshold never decreases.
         threshold: u64,
-        /// The number of connected agents that it adds.
+        /// The number of connected agents that the stage adds.
         agents: u32,
         /// See [`crate::records::OpenedStage::named`].
         named: Vec<InstanceUid>,
@@ -123,7 +123,7 @@ pub struct RolloutNote {
     pub rollout: RolloutId,
     /// The state that the proposer read. If it changed, the progress is ignored.
     pub seen: RolloutState,
-    /// The counters. The two counters of failures are ignored, because the entries with the failures update them.
+    /// The counters. `failed` and `unhealthy` are ignored, because the entries that report the failures update them.
     pub counts: RolloutCounts,
     /// The rollout has finished: a running one has succeeded, and one that is rolling back has been rolled back.
     pub is_over: bool,
@@ -149,7 +149,7 @@ pub enum RolloutCommand {
     Resume,
     /// Returns all agents that were sent the version to the previous one.
     RollBack,
-    /// Closes the current stage. Before the first stage, removes the start time.
+    /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
     Advance {
         /// The index of the stage to close, or -1 before the first. If another one is current, nothing changes.
         stage: Option<i8>,

@@ -19,7 +19,7 @@ impl Proposal {
         }
     }
 
-    /// Wraps the proposal as an operator's, made from this address.
+    /// Wraps the proposal to record that an operator made it from the address `from`.
     #[must_use]
     pub fn by_operator(self, from: Arc<str>) -> Self {
         Self::ByOperator {
@@ -38,17 +38,20 @@ impl Proposal {
     }
 }
 
-/// Deserializes the inner proposal. Rejects another wrapped one, so that malicious input cannot nest without limit.
-pub(super) fn plain<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Proposal>, D::Error> {
+/// Deserializes the inner proposal. Fails if that proposal is a wrapper too, so that malicious input cannot nest
+/// without limit.
+pub(super) fn deserialize_inner<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Box<Proposal>, D::Error> {
     thread_local! {
-        static INSIDE: Cell<bool> = const { Cell::new(false) };
+        static IS_IN_WRAPPER: Cell<bool> = const { Cell::new(false) };
     }
-    if INSIDE.replace(true) {
+    if IS_IN_WRAPPER.replace(true) {
         return Err(D::Error::custom(
             "a wrapped proposal must not contain another",
         ));
     }
-    let read = Box::<Proposal>::deserialize(deserializer);
-    INSIDE.set(false);
-    read
+    let inner = Box::<Proposal>::deserialize(deserializer);
+    IS_IN_WRAPPER.set(false);
+    inner
 }

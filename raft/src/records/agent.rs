@@ -65,8 +65,8 @@ impl AgentRecord {
         last.is_some_and(|name| **name == *Self::MORE_CAPABILITIES)
     }
 
-    /// Returns `true` if the agent may support a custom capability. Only its session knows for certain.
-    pub fn may_understand(&self, capability: &Arc<str>) -> bool {
+    /// Returns `true` if the agent may support a custom capability. Only the agent's session has the complete list.
+    pub fn may_support_custom_capability(&self, capability: &Arc<str>) -> bool {
         self.custom_capabilities.contains(capability) || self.has_more_custom_capabilities()
     }
 
@@ -91,19 +91,19 @@ pub struct Description {
     pub agent_version: Arc<str>,
     /// Identifying and non-identifying attributes, merged and sorted by key. Identifying ones take precedence.
     pub labels: Vec<Label>,
-    /// Whether attributes were cut because the record would have been too large. `labels` contains the keys of the
-    /// first attributes that were cut.
+    /// Whether attributes were cut (dropped) because the record would have been too large. `labels` contains the keys
+    /// of the first attributes that were cut.
     pub truncated: bool,
 }
 
 impl Description {
-    /// The labels that still have their values.
-    pub fn whole(&self) -> impl Iterator<Item = &Label> {
+    /// The labels whose values were not removed to save space.
+    pub fn intact_labels(&self) -> impl Iterator<Item = &Label> {
         self.labels.iter().filter(|label| !label.is_cut())
     }
 
     /// The keys of attributes that were cut. If there were many, some are missing.
-    pub fn cut(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub fn cut_keys(&self) -> impl Iterator<Item = &Arc<str>> {
         let truncated = self.labels.iter().filter(|label| label.is_cut());
         truncated.map(|label| &label.key)
     }
@@ -161,7 +161,8 @@ pub struct ConfigState {
     pub failed_hash: Option<ConfigHash>,
     /// The error text of that failure, at most 512 bytes. It is kept when the agent reports a rollback.
     pub error: Arc<str>,
-    /// The last offer that was written to the agent. It stands in for `reported_hash` if the agent cannot report.
+    /// The last offer that was written to the agent. It is used instead of `reported_hash` if the agent cannot report
+    /// its status.
     pub sent_hash: Option<ConfigHash>,
 }
 

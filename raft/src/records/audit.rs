@@ -56,8 +56,8 @@ impl AuditRecord {
     /// Computes the hash of the record.
     ///
     /// It is SHA-256 over the hash of the previous record, followed by all fields in the order of the struct. Each
-    /// field is text, with numbers in decimal, and follows its length in eight big-endian bytes. The format must not
-    /// change, because auditors compute the hash from exported records.
+    /// field is text, with numbers in decimal, and is preceded by its length as eight big-endian bytes. The format must
+    /// not change, because auditors compute the hash from exported records.
     pub fn digest(&self) -> [u8; 32] {
         let mut sha = Sha256::new();
         sha.update(self.previous);

@@ -24,7 +24,8 @@ pub struct LoginLink {
     pub hash: [u8; 32],
     /// The time at which the link stops working.
     pub expires_at_ms: u64,
-    /// The time at which its session ends. This keeps a session from extending itself with a link.
+    /// The time at which the session started by this link ends. It is fixed in advance, so that a user cannot extend a
+    /// session by creating a link.
     pub session_expires_at_ms: u64,
 }
 
@@ -73,10 +74,10 @@ impl BrowserSessions {
 
     /// Returns the state after a change, or `None` if it has no effect: it was already made, or it refers to a
     /// session or link that has ended.
-    pub fn changed(&self, change: BrowserChange, now_ms: u64) -> Option<Self> {
+    pub fn with_change(&self, change: BrowserChange, now_ms: u64) -> Option<Self> {
         let mut next = self.clone();
-        next.sessions.retain(|kept| now_ms < kept.expires_at_ms);
-        next.links.retain(|kept| now_ms < kept.expires_at_ms);
+        next.sessions.retain(|item| now_ms < item.expires_at_ms);
+        next.links.retain(|item| now_ms < item.expires_at_ms);
         match change {
             BrowserChange::SignIn(session) => push(&mut next.sessions, session, SESSIONS_MAX)?,
             BrowserChange::CreateLink(link) => push(&mut next.links, link, LINKS_MAX)?,
@@ -85,19 +86,19 @@ impl BrowserSessions {
                     hash: session,
                     expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms,
                 };
-                next.links.retain(|kept| kept.hash != link);
+                next.links.retain(|item| item.hash != link);
                 push(&mut next.sessions, session, SESSIONS_MAX)?;
             }
             BrowserChange::SignOut(hash) => {
                 self.session(&hash, now_ms)?;
-                next.sessions.retain(|kept| kept.hash != hash);
+                next.sessions.retain(|item| item.hash != hash);
             }
         }
         (next != *self).then_some(next)
     }
 }
 
-/// Appends an item, and removes the oldest if there are more than `max`. Returns `None` if it is already there.
+/// Appends an item, and removes the oldest if there are more than `max`. Returns `None` if the item is already present.
 fn push<T: PartialEq>(items: &mut Vec<T>, item: T, max: usize) -> Option<()> {
     if items.contains(&item) {
         return None;

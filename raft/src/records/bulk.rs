@@ -31,7 +31,7 @@ pub struct Bulk {
 pub enum Selection {
     /// All agents that match when the expansion reaches them, connected or not.
     Selector(Selector),
-    /// The connected agents of a list.
+    /// The connected agents among those that the operator listed.
     Agents,
     /// The connected agents that matched a filter when the request arrived.
     Filter {
@@ -42,7 +42,7 @@ pub enum Selection {
     },
 }
 
-/// How far a bulk action has come.
+/// The progress of a bulk action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BulkProgress {
     /// The number of the current batch, or 0 before the first release.

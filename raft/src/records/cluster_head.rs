@@ -7,7 +7,7 @@ use crate::ids::NodeId;
 /// Counters of the cluster. The row does not exist while all values are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHead {
-    /// No node ever had this id or a higher one; 0 before the first node joined.
+    /// The next free node id. No node ever had this id or a higher one. It is 0 before the first node joined.
     pub next_node: u64,
     /// Fleet time before which no node is marked dead, so that nodes can find a new leader.
     pub floor_ms: u64,

@@ -1,4 +1,4 @@
-//! Configurations: named lists of immutable versions. Their bodies are rows on disk, not in memory.
+//! Configurations: named lists of immutable versions. The content of a version, its *body*, is stored only on disk.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::ids::ConfigHash;
 /// A named configuration with its versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// `[a-z0-9][a-z0-9._-]{0,62}`.
+    /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
     /// The versions in ascending order. Numbers are never reused.
     pub versions: Vec<Arc<Version>>,

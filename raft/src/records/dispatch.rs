@@ -87,7 +87,7 @@ impl Target {
 /// The state of a dispatch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DispatchState {
-    /// Deliveries are being created. Agents up to and including the cursor have theirs.
+    /// Deliveries are being created. Agents up to and including the cursor already have their deliveries.
     Expanding {
         /// The last agent that was processed.
         cursor: Option<InstanceUid>,
@@ -155,7 +155,7 @@ pub struct Delivery {
 pub enum DeliveryState {
     /// Waiting for the agent.
     Queued,
-    /// Sent. Commands are marked before they are written, offers afterwards.
+    /// Sent. Restarts and custom messages enter this state before they are written to the agent, pushes afterwards.
     Sent,
     /// Completed successfully.
     Succeeded,
@@ -181,7 +181,8 @@ impl DeliveryState {
 pub enum DeliveryError {
     /// The agent does not have the required capability.
     LacksCapability,
-    /// The owner of the agent died after the mark, so the action may or may not have taken effect.
+    /// The owner of the agent died after the delivery was marked as sent, so the action may or may not have taken
+    /// effect.
     OutcomeUnknown,
     /// The agent did not confirm the action in time.
     Unconfirmed,
@@ -193,6 +194,6 @@ pub enum DeliveryError {
     MailboxFull,
     /// The agent was removed from the fleet.
     AgentForgotten,
-    /// The agent disconnected before its turn in an action for connected agents.
+    /// The action addresses only connected agents, and this agent disconnected before its delivery was sent.
     Offline,
 }

@@ -1,4 +1,4 @@
-//! Enrollment: the tokens of agents, and which agent uses which token.
+//! Enrollment tokens, with which agents authenticate, and the records that bind each agent to its token.
 
 use std::sync::Arc;
 

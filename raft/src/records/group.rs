@@ -9,11 +9,11 @@ use crate::selector::Selector;
 
 /// A group of agents.
 ///
-/// An agent belongs to at most one group: the matching one with the highest priority. If several have it, groups with
-/// conditions precede `*`, then the smallest name is used.
+/// An agent belongs to at most one group: the matching one with the highest priority. In a tie, a selector with
+/// conditions takes precedence over `*`, and then the name that sorts first wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// `[a-z0-9][a-z0-9._-]{0,62}`.
+    /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: Arc<str>,
     /// Selects the members.
     pub selector: Selector,
@@ -49,7 +49,7 @@ pub struct Assignment {
     pub settled: Option<VersionRef>,
     /// The version that is being rolled out.
     pub next: Option<VersionRef>,
-    /// Agents whose placement is below this value are offered `next`.
+    /// Agents whose placement (a hash of the agent and the version) is below this value are offered `next`.
     pub threshold: u64,
 }
 

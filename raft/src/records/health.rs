@@ -1,4 +1,4 @@
-//! The health of an agent, as far as it is replicated.
+//! The part of an agent's health report that is replicated.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::ids::BodyHash;
 pub struct Health {
     /// Whether the agent is healthy.
     pub healthy: bool,
-    /// Whether the agent has been unhealthy since before its last offer, which therefore is not the cause. Only
-    /// `apply` sets it, from [`crate::fleet::SCALE_LEVEL`] on.
+    /// Whether the agent has been unhealthy since before its last offer, so that the offer is not the cause. Only
+    /// `apply` sets it, at [`crate::fleet::SCALE_LEVEL`] or higher.
     pub precedes_offer: bool,
     /// The agent's status text, at most 512 bytes.
     pub status: Arc<str>,

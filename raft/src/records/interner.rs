@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{AgentRecord, AgentUpdate, Description, Enrollment};
 
-/// The number of cached strings. A fleet has some dozens of common strings, which are rarely evicted.
+/// The number of cached strings. A fleet has a few dozen common strings, which are rarely evicted.
 const SLOTS: usize = 4096;
 
 /// Longer strings are not cached. They are errors and paths, which rarely repeat.
@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 128;
 
 /// A fixed-size cache of recently seen strings.
 ///
-/// It does not affect the content of records. If a string was evicted, its next occurrence is stored once more.
+/// It does not affect the content of records. If a string was evicted, its next occurrence gets a separate allocation.
 #[derive(Clone, Debug)]
 pub struct StringInterner {
     slots: Vec<Option<Arc<str>>>,
@@ -127,7 +127,7 @@ mod tests {
         })
     }
 
-    fn shared(interner: &mut StringInterner, name: &str) -> Arc<Description> {
+    fn intern_description(interner: &mut StringInterner, name: &str) -> Arc<Description> {
         let mut update = AgentUpdate {
             description: Some(description(name)),
             ..AgentUpdate::default()
@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn repeated_strings_are_shared_and_records_stay_equal() {
         let mut interner = StringInterner::default();
-        let one = shared(&mut interner, "a");
-        let two = shared(&mut interner, "b");
+        let one = intern_description(&mut interner, "a");
+        let two = intern_description(&mut interner, "b");
         assert_eq!(*two, *description("b"));
         assert!(Arc::ptr_eq(&one.agent_type, &two.agent_type));
         assert!(Arc::ptr_eq(&one.labels[0].key, &two.labels[0].key));
@@ -151,11 +151,11 @@ mod tests {
     fn memory_is_bounded_by_the_number_of_slots() {
         let mut interner = StringInterner::default();
         for number in 0..3 * SLOTS {
-            shared(&mut interner, &format!("host-{number}"));
+            intern_description(&mut interner, &format!("host-{number}"));
         }
         assert_eq!(interner.slots.len(), SLOTS);
         let long = "x".repeat(BYTES_MAX + 1);
-        shared(&mut interner, &long);
+        intern_description(&mut interner, &long);
         assert!(
             interner
                 .slots

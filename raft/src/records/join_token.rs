@@ -11,8 +11,8 @@ use crate::ids::NodeId;
 pub struct JoinToken {
     /// The id. It is not secret and never reused.
     pub id: Arc<str>,
-    /// SHA-256 of the `SubjectPublicKeyInfo` of the key derived from the secret. The node uses this key for the TLS
-    /// handshake.
+    /// SHA-256 of the `SubjectPublicKeyInfo` of the key derived from the secret. The joining node uses this key for the
+    /// TLS handshake.
     pub hash: [u8; 32],
     /// How many nodes can join, 1 to [`crate::fleet::limits::JOIN_USES_MAX`].
     pub uses: u32,

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The last scheduled backup that was verified and stored. The audit log has its name.
+/// The last scheduled backup that was verified and stored. Its name is recorded in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastBackup {
-    /// The log index of its content.
+    /// The index of the last log entry that the backup includes.
     pub index: u64,
-    /// The deadline time of its content.
+    /// The deadline time of the state in the backup.
     pub taken_ms: u64,
 }

@@ -17,8 +17,8 @@ pub struct Lease {
     pub epoch: Epoch,
     /// The fence that all operations under the lease must carry. It grows with each holder.
     pub fence: Fence,
-    /// 0 while the lease is held. After a failure of the holder, fleet time before which no other node can acquire
-    /// it.
+    /// The earliest fleet time at which another node can acquire the lease after its holder has failed; 0 while the
+    /// lease is held.
     pub not_before_ms: u64,
     /// Fleet time at which the lease was acquired.
     pub acquired_ms: u64,

@@ -1,4 +1,4 @@
-//! Liveness leases: which nodes are considered live.
+//! Liveness leases. A node is considered live as long as it keeps renewing its lease.
 
 use serde::{Deserialize, Serialize};
 

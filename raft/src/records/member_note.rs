@@ -31,8 +31,8 @@ pub enum MemberNote {
     Held,
     /// The node was removed.
     ///
-    /// The record allows a removed node that was offline to be informed when it returns. There are at most
-    /// [`crate::fleet::limits::REMOVED_MAX`].
+    /// With this record, the cluster can notify a node that was offline during its removal. The number of such records
+    /// is at most [`crate::fleet::limits::REMOVED_MAX`].
     Removed {
         /// The key of the node; see [`super::Peer::key`].
         key: [u8; 32],

@@ -55,11 +55,11 @@ impl Roster {
 
     /// Returns `true` if this is a later, different roster of the same cluster.
     ///
-    /// The index keeps a node that is behind from undoing a change.
-    pub fn supersedes(&self, known: &Self) -> bool {
-        self.lineage == known.lineage
-            && self.index > known.index
-            && (self.keys != known.keys || self.addresses != known.addresses)
+    /// Comparing the indexes prevents a lagging node from restoring an outdated roster.
+    pub fn supersedes(&self, stored: &Self) -> bool {
+        self.lineage == stored.lineage
+            && self.index > stored.index
+            && (self.keys != stored.keys || self.addresses != stored.addresses)
     }
 }
 
@@ -87,16 +87,16 @@ impl Grant {
 /// A cluster that this one may call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Region {
-    /// The permission that it has given to this cluster.
+    /// The permission that the region has given to this cluster.
     pub grant: Grant,
-    /// Its nodes.
+    /// The nodes of the region.
     pub roster: Roster,
 }
 
 /// The permission of another cluster to call this one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
-    /// The hash of the public key that is derived from the token.
+    /// The hash of the public key that is derived from the invitation's token.
     pub hash: [u8; 32],
     /// The deadline time until which the token can be accepted.
     pub expires_ms: u64,
@@ -108,7 +108,7 @@ pub struct Invitation {
     pub max_affected: Option<u32>,
     /// The nodes of the invited cluster, once it has accepted.
     pub roster: Option<Roster>,
-    /// The rollouts that the cluster has started and may steer.
+    /// The rollouts that the invited cluster has started and may control.
     pub rollouts: BTreeSet<RolloutId>,
 }
 

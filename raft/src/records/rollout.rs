@@ -1,4 +1,4 @@
-//! Rollouts: how far a new version has reached a group, and which agents it failed on.
+//! The rollout state of each group: the progress of the new version, and the agents on which it failed.
 
 use std::sync::Arc;
 

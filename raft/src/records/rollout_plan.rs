@@ -1,4 +1,5 @@
-//! The plan of a staged rollout: its stages, gates and schedule.
+//! The plan of a staged rollout: its stages, its schedule, and its *gates*, which are limits on failures that stop the
+//! rollout.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub struct Stage {
     pub scope: StageScope,
     /// How long it stays open after its agents have answered, at most [`SOAK_SECONDS_MAX`].
     pub soak_seconds: u32,
-    /// Whether it then waits for an operator.
+    /// Whether the stage waits for an operator after its soak time.
     pub is_manual: bool,
 }
 
@@ -43,7 +44,7 @@ pub struct Stage {
 pub enum StageScope {
     /// The members that match the selector.
     Selector(Selector),
-    /// This share, 1 to 100, including the agents of earlier stages.
+    /// This percentage of the members, 1 to 100, including the agents of earlier stages.
     Percent(u32),
 }
 
@@ -72,7 +73,7 @@ pub enum Gate {
     Failed,
     /// Too many agents stayed unhealthy after they were sent the version.
     Unhealthy,
-    /// Too many agents lost their connection after they were sent the version, and stayed away.
+    /// Too many agents lost their connection after they were sent the version, and did not reconnect.
     Disconnected,
 }
 
@@ -117,7 +118,7 @@ impl PerGate {
 pub struct Gates {
     /// The limits as percentages of the agents covered so far, 0 to 100.
     pub percent: PerGate,
-    /// In a stage with fewer agents, a single counted agent is enough to stop the rollout.
+    /// In a stage with fewer agents, a single agent that counts toward a gate is enough to stop the rollout.
     pub min_agents: u32,
 }
 

@@ -1,7 +1,7 @@
 //! The records of rollouts: each describes one change of the version that a group runs.
 //!
-//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record names the agents that go
-//! first, and can stop offers. Records are kept when their agents and groups are removed.
+//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record names the agents that
+//! get the version first, and can stop offers. Records are kept when their agents and groups are removed.
 
 use std::sync::Arc;
 
@@ -92,20 +92,21 @@ pub struct OpenedStage {
     pub state: StageState,
     /// The group's threshold after the stage was opened.
     pub threshold: u64,
-    /// Agents above the threshold that complete the percentage. At most [`crate::fleet::limits::STAGE_NAMED_MAX`].
+    /// Agents above the threshold that are added by uid, so that the stage reaches its percentage. At most
+    /// [`crate::fleet::limits::STAGE_NAMED_MAX`].
     pub named: Vec<InstanceUid>,
     /// Wall time at which it was opened.
     pub opened_ms: u64,
     /// The progress of its agents.
     pub counts: RolloutCounts,
-    /// Its agents that count toward the gates.
+    /// The number of its agents that count toward each gate.
     pub counted: PerGate,
     /// Fleet time since which the gates count: the opening of the stage, or the last resumption.
     pub counted_since_at_ms: u64,
-    /// Wall time since which bad health counts: the latest stage opening, window opening or resumption.
+    /// Wall time since which unhealthy agents are counted: the latest stage opening, window opening or resumption.
     pub counted_since_ms: u64,
-    /// Whether the stage soaks again if agents are held back. This is allowed once, and once more for each pause, so
-    /// that a soak time longer than the change window can end.
+    /// Whether the stage soaks again if agents are held back. This is allowed once, and once more for each pause,
+    /// because otherwise a soak time longer than the change window would never end.
     pub may_reopen: bool,
     /// The failed and unhealthy agents in `counted`, each with its gate. At most
     /// [`crate::fleet::limits::FAILURES_MAX`].

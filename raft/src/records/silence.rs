@@ -11,6 +11,6 @@ pub struct Silence {
     pub fence: Fence,
     /// Wall time of the agent's last message, for display.
     pub since_ms: u64,
-    /// The silence has lasted two windows, so the agent counts as disconnected instead of stale.
+    /// Whether the silence has lasted two heartbeat windows, so that the agent counts as disconnected instead of stale.
     pub is_long: bool,
 }

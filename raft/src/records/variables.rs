@@ -15,7 +15,7 @@ pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 pub struct GroupVariables {
     /// The values for the assigned version and for later assignments.
     pub values: Variables,
-    /// The renderings of the group's next, settled and previous version, as far as they use variables.
+    /// The renderings of the group's next, settled and previous version, for those that use variables.
     pub renderings: Vec<Rendering>,
 }
 
@@ -26,6 +26,6 @@ pub struct Rendering {
     pub hash: ConfigHash,
     /// The hash of the stored version.
     pub template: ConfigHash,
-    /// All variables that the group had.
+    /// All variables of the group at the time of rendering.
     pub values: Variables,
 }

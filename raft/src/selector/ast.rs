@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::parse::is_key;
+use super::parse::is_key_char;
 
 /// The maximum depth of a tree, which bounds the recursion of evaluation and printing.
 pub const DEPTH_MAX: usize = 32;
@@ -24,15 +24,15 @@ const NODES_MAX: usize = TERMS_MAX * DEPTH_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<EncodedNode>", into = "Vec<EncodedNode>")]
 pub enum Expr {
-    /// `*`.
+    /// `*`, which matches every agent.
     Everyone,
     /// A comparison.
     Term(Term),
     /// `!a`.
     Not(Box<Expr>),
-    /// `a && b` or `a, b`; two or more.
+    /// `a && b` or `a, b`, with two or more operands.
     And(Vec<Expr>),
-    /// `a || b`; two or more.
+    /// `a || b`, with two or more operands.
     Or(Vec<Expr>),
 }
 
@@ -78,7 +78,7 @@ pub enum Test {
     Is(Arc<str>),
     /// `key!=value`; agents without the key match.
     IsNot(Arc<str>),
-    /// `key in (a, b)`; one or more.
+    /// `key in (a, b)`, with one or more values.
     In(Vec<Arc<str>>),
     /// `key notin (a, b)`; agents without the key match.
     NotIn(Vec<Arc<str>>),
@@ -133,7 +133,8 @@ fn count(children: &[Expr]) -> u32 {
 }
 
 impl Expr {
-    /// An upper bound for the size of the encoded tree: 1 for a tag, 5 for a count, and the length plus 3 for a text.
+    /// An upper bound for the size of the encoded tree in bytes: 1 for a tag, 5 for a count, and for a string its
+    /// length plus 3.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Everyone => 1,
@@ -194,12 +195,12 @@ fn decode_tree(
         EncodedNode::Term(term) if is_valid(&term) => Expr::Term(term),
         EncodedNode::Term(_) => return Err(InvalidTree),
         EncodedNode::Not => Expr::Not(Box::new(decode_tree(nodes, depth_left)?)),
-        EncodedNode::And(count) => Expr::And(children(nodes, depth_left, count)?),
-        EncodedNode::Or(count) => Expr::Or(children(nodes, depth_left, count)?),
+        EncodedNode::And(count) => Expr::And(decode_children(nodes, depth_left, count)?),
+        EncodedNode::Or(count) => Expr::Or(decode_children(nodes, depth_left, count)?),
     })
 }
 
-fn children(
+fn decode_children(
     nodes: &mut std::vec::IntoIter<EncodedNode>,
     depth_left: usize,
     count: u32,
@@ -240,19 +241,21 @@ impl fmt::Display for Key {
             Self::Field(Field::Name) => f.write_str("name"),
             Self::Field(Field::AgentType) => f.write_str("agent_type"),
             Self::Field(Field::AgentVersion) => f.write_str("agent_version"),
-            Self::Label(key) if Self::named(key) == *self && is_plain(key) => f.write_str(key),
+            Self::Label(key) if Self::named(key) == *self && needs_no_quotes(key) => {
+                f.write_str(key)
+            }
             Self::Label(key) => Quoted(key).fmt(f),
-            Self::Reported(key) if is_plain(key) => write!(f, "reported.{key}"),
+            Self::Reported(key) if needs_no_quotes(key) => write!(f, "reported.{key}"),
             Self::Reported(key) => write!(f, "reported.{}", Quoted(key)),
-            Self::Server(key) if is_plain(key) => write!(f, "server.{key}"),
+            Self::Server(key) if needs_no_quotes(key) => write!(f, "server.{key}"),
             Self::Server(key) => write!(f, "server.{}", Quoted(key)),
         }
     }
 }
 
 /// Returns `true` if the key needs no quotes.
-fn is_plain(key: &str) -> bool {
-    !key.is_empty() && key.chars().all(is_key)
+fn needs_no_quotes(key: &str) -> bool {
+    !key.is_empty() && key.chars().all(is_key_char)
 }
 
 impl fmt::Display for Expr {
@@ -264,9 +267,9 @@ impl fmt::Display for Expr {
                 f.write_str("!")?;
                 // `!key` is an expression of its own. Other terms need parentheses, or they would read as `(!key) =
                 // value`.
-                let plain = matches!(**child, Self::Everyone | Self::Not(_));
+                let is_unambiguous = matches!(**child, Self::Everyone | Self::Not(_));
                 let exists = matches!(&**child, Self::Term(term) if term.test == Test::Exists);
-                if plain || exists {
+                if is_unambiguous || exists {
                     child.fmt(f)
                 } else {
                     write!(f, "({child})")
@@ -310,11 +313,11 @@ struct Quoted<'a>(&'a str);
 impl fmt::Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("\"")?;
-        for letter in self.0.chars() {
-            if matches!(letter, '"' | '\\') {
+        for character in self.0.chars() {
+            if matches!(character, '"' | '\\') {
                 f.write_str("\\")?;
             }
-            write!(f, "{letter}")?;
+            write!(f, "{character}")?;
         }
         f.write_str("\"")
     }

@@ -2,8 +2,8 @@
 //!
 //! Recursion is bounded by the depth of the tree. An absent key matches `!=`, `notin` and `!`.
 //!
-//! If some labels of an agent were cut, a missing label may be one of them. The comparison is then unknown, and an
-//! expression whose result depends on it does not match.
+//! If some labels of an agent were cut (dropped because its record was too large), a missing label may be one of them.
+//! The comparison is then unknown, and an expression whose result depends on it does not match.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ pub(super) fn is_everyone(expr: &Expr) -> bool {
     evaluate(expr, &|_| None) == Some(true)
 }
 
-/// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what it
-/// reports.
+/// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what the
+/// agent reports.
 pub(super) fn by_server_labels(
     expr: &Expr,
     server_labels: &[(Arc<str>, Arc<str>)],
@@ -63,25 +63,25 @@ fn evaluate(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> 
         Expr::Everyone => Some(true),
         Expr::Term(item) => term(item),
         Expr::Not(child) => evaluate(child, term).map(|result| !result),
-        Expr::And(children) => all(children.iter().map(|child| evaluate(child, term))),
+        Expr::And(children) => conjunction(children.iter().map(|child| evaluate(child, term))),
         Expr::Or(children) => {
-            let not = all(children.iter().map(|child| Some(!evaluate(child, term)?)));
-            not.map(|result| !result)
+            let negated = conjunction(children.iter().map(|child| Some(!evaluate(child, term)?)));
+            negated.map(|result| !result)
         }
     }
 }
 
 /// The conjunction of three-valued results: false if any is false, otherwise unknown if any is unknown.
-fn all(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
-    let mut all = Some(true);
-    for operand in truths {
+fn conjunction(operands: impl Iterator<Item = Option<bool>>) -> Option<bool> {
+    let mut result = Some(true);
+    for operand in operands {
         match operand {
             Some(false) => return operand,
             Some(true) => {}
-            None => all = None,
+            None => result = None,
         }
     }
-    all
+    result
 }
 
 fn evaluate_term(term: &Term, agent: &AgentRecord) -> Option<bool> {
@@ -99,7 +99,7 @@ fn holds(test: &Test, value: Option<&str>) -> bool {
         Test::NotIn(expected) => {
             value.is_none_or(|value| expected.iter().all(|item| **item != *value))
         }
-        Test::Like(pattern) => value.is_some_and(|value| like(pattern, value)),
+        Test::Like(pattern) => value.is_some_and(|value| matches_glob(pattern, value)),
     }
 }
 
@@ -115,22 +115,22 @@ pub(crate) fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a 
             // Empty fields count as absent.
             Some(Some(&**text).filter(|text| !text.is_empty()))
         }
-        Key::Label(key) => match server(key, agent) {
-            None => reported(key, agent),
+        Key::Label(key) => match server_label(key, agent) {
+            None => reported_label(key, agent),
             found => Some(found),
         },
-        Key::Reported(key) => reported(key, agent),
-        Key::Server(key) => Some(server(key, agent)),
+        Key::Reported(key) => reported_label(key, agent),
+        Key::Server(key) => Some(server_label(key, agent)),
     }
 }
 
-fn server<'a>(key: &str, agent: &'a AgentRecord) -> Option<&'a str> {
+fn server_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<&'a str> {
     let found = agent.server_labels.iter().find(|(name, _)| **name == *key);
     found.map(|(_, value)| &**value)
 }
 
-/// Arrays and maps cannot be matched.
-fn reported<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
+/// Returns a reported label in the same form as [`value`]. Arrays and maps count as absent.
+fn reported_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
     let mut labels = agent.description.labels.iter();
     match labels.find(|label| *label.key == *key) {
         Some(label) if label.scalar => Some(Some(&*label.value)),
@@ -143,31 +143,31 @@ fn reported<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
 /// Matches a glob pattern: `*` matches any text, `?` one character.
 ///
 /// It backtracks only to the last `*`, so it takes at most pattern × text steps.
-fn like(pattern: &Arc<str>, text: &str) -> bool {
+fn matches_glob(pattern: &Arc<str>, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
-    let mut star = None;
+    let mut last_star = None;
     loop {
         let (expected, mut rest) = (pattern.clone().next(), text.clone());
-        let letter = rest.next();
-        match (expected, letter) {
+        let character = rest.next();
+        match (expected, character) {
             (Some('*'), _) => {
                 pattern.next();
-                star = Some((pattern.clone(), text.clone()));
+                last_star = Some((pattern.clone(), text.clone()));
             }
-            (Some(expected), Some(letter)) if expected == '?' || expected == letter => {
+            (Some(expected), Some(character)) if expected == '?' || expected == character => {
                 pattern.next();
                 text = rest;
             }
             (None, None) => return true,
             (_, _) => {
-                let Some((after, mut from)) = star else {
+                let Some((after, mut from)) = last_star else {
                     return false;
                 };
                 if from.next().is_none() {
                     return false;
                 }
                 (pattern, text) = (after.clone(), from.clone());
-                star = Some((after, from));
+                last_star = Some((after, from));
             }
         }
     }

@@ -67,13 +67,14 @@ impl Selector {
         eval::is_everyone(&self.expr)
     }
 
-    /// Returns `true` if the match depends on what an agent with these server labels reports.
+    /// Returns `true` if these server labels alone do not decide whether an agent matches, so that its reported
+    /// description matters.
     pub fn depends_on_reports(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
         eval::by_server_labels(&self.expr, server_labels).is_none()
     }
 
     /// Returns `true` if the selector matches every agent with these server labels, whatever it reports.
-    pub fn chooses_by_server_labels(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
+    pub fn matches_by_server_labels(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
         eval::by_server_labels(&self.expr, server_labels) == Some(true)
     }
 

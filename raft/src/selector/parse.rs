@@ -1,7 +1,7 @@
 //! Parses selectors: a tokenizer built with winnow, then recursive descent.
 //!
 //! `,` and `&&` are equivalent and bind more tightly than `||`. A `,` next to `||` is rejected without parentheses,
-//! because people read it both ways.
+//! because its precedence would be ambiguous to people.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
         return fail(SOURCE_BYTES_MAX, "a selector has at most 4096 bytes");
     }
     let mut parser = ExprParser {
-        tokens: tokens(text)?,
+        tokens: tokenize(text)?,
         position: 0,
         end: text.len(),
         terms: 0,
@@ -73,7 +73,7 @@ fn fail<T>(offset: usize, message: &str) -> Result<T, SelectorError> {
     })
 }
 
-fn tokens(text: &str) -> Result<Vec<(Lexeme, Range<usize>)>, SelectorError> {
+fn tokenize(text: &str) -> Result<Vec<(Lexeme, Range<usize>)>, SelectorError> {
     let mut input = LocatingSlice::new(text);
     let parsed: ModalResult<Vec<_>> =
         repeat(0.., preceded(multispace0, token.with_span())).parse_next(&mut input);
@@ -102,7 +102,7 @@ fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
         "=~".value(Lexeme::Like),
         alt(("==", "=")).value(Lexeme::Is),
         alt((quoted('"'), quoted('\''))).map(Lexeme::Quoted),
-        take_while(1.., is_word).map(|word: &str| Lexeme::Word(word.to_owned())),
+        take_while(1.., is_word_char).map(|word: &str| Lexeme::Word(word.to_owned())),
     ))
     .parse_next(input)
 }
@@ -110,21 +110,22 @@ fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
 fn quoted<'a>(
     quote: char,
 ) -> impl ModalParser<LocatingSlice<&'a str>, String, winnow::error::ContextError> {
-    let letter = alt((none_of([quote, '\\']), preceded('\\', any)));
-    let letters = repeat(0.., letter).fold(String::new, |mut text, letter| {
-        text.push(letter);
+    let character = alt((none_of([quote, '\\']), preceded('\\', any)));
+    let characters = repeat(0.., character).fold(String::new, |mut text, character| {
+        text.push(character);
         text
     });
-    delimited(quote, letters, quote)
+    delimited(quote, characters, quote)
 }
 
-fn is_word(letter: char) -> bool {
-    is_key(letter) || matches!(letter, '*' | '?')
+fn is_word_char(character: char) -> bool {
+    is_key_char(character) || matches!(character, '*' | '?')
 }
 
 /// Returns `true` if a key can contain the character without quotes.
-pub(super) fn is_key(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '/' | '-' | ':' | '@' | '+')
+pub(super) fn is_key_char(character: char) -> bool {
+    character.is_ascii_alphanumeric()
+        || matches!(character, '.' | '_' | '/' | '-' | ':' | '@' | '+')
 }
 
 struct ExprParser {
@@ -147,23 +148,24 @@ impl ExprParser {
             .map_or(self.end, |(_, span)| span.start)
     }
 
+    /// Consumes the next token if it equals `wanted`. Returns whether it did.
     fn take(&mut self, wanted: &Lexeme) -> bool {
         let found = self.peek() == Some(wanted);
         self.position += usize::from(found);
         found
     }
 
-    /// `a || b`.
+    /// Parses `a || b`.
     fn disjunction(&mut self) -> Result<Expr, SelectorError> {
         let mut comma = None;
         let mut children = vec![self.conjunction(&mut comma)?];
-        let mut or = None;
+        let mut or_offset = None;
         while self.peek() == Some(&Lexeme::Or) {
-            or = Some(self.offset());
+            or_offset = Some(self.offset());
             self.position += 1;
             children.push(self.conjunction(&mut comma)?);
         }
-        if let (Some(comma), Some(_)) = (comma, or) {
+        if let (Some(comma), Some(_)) = (comma, or_offset) {
             return fail(
                 comma,
                 "`,` beside `||` can be read in two ways; use parentheses",
@@ -172,7 +174,7 @@ impl ExprParser {
         Ok(combine_if_several(children, Expr::Or))
     }
 
-    /// `a && b` and `a, b`.
+    /// Parses `a && b` or `a, b`. Stores the offset of the first comma in `comma`.
     fn conjunction(&mut self, comma: &mut Option<usize>) -> Result<Expr, SelectorError> {
         let mut children = vec![self.unary()?];
         loop {
@@ -231,7 +233,7 @@ impl ExprParser {
         let offset = self.offset();
         let key = match self.peek() {
             Some(Lexeme::Word(word)) if word == "*" => None,
-            Some(Lexeme::Word(word)) => Some(key_of(word, offset)?),
+            Some(Lexeme::Word(word)) => Some(parse_key(word, offset)?),
             Some(Lexeme::Quoted(key)) => Some(Key::Label(key.as_str().into())),
             Some(_) => return fail(offset, "expected a key, `!`, `(` or `*`"),
             None => return fail(offset, "expected a key, `!`, `(` or `*` before the end"),
@@ -244,7 +246,7 @@ impl ExprParser {
         let Some(mut key) = key else {
             return Ok(Expr::Everyone);
         };
-        if let Some(prefixed) = self.prefixed() {
+        if let Some(prefixed) = self.prefixed_key() {
             key = prefixed;
             self.position += 1;
         }
@@ -254,7 +256,7 @@ impl ExprParser {
 
     /// Parses `reported."KEY"` or `server."KEY"` after the first word was consumed. There is no space before the
     /// quote.
-    fn prefixed(&self) -> Option<Key> {
+    fn prefixed_key(&self) -> Option<Key> {
         let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.position.checked_sub(1)?)?
         else {
             return None;
@@ -328,8 +330,8 @@ impl ExprParser {
 }
 
 /// Parses an unquoted key.
-fn key_of(word: &str, offset: usize) -> Result<Key, SelectorError> {
-    match word.find(|letter| !is_key(letter)) {
+fn parse_key(word: &str, offset: usize) -> Result<Key, SelectorError> {
+    match word.find(|character| !is_key_char(character)) {
         Some(invalid_at) => fail(
             offset + invalid_at,
             "a key with this character must stand in quotes",
@@ -338,12 +340,12 @@ fn key_of(word: &str, offset: usize) -> Result<Key, SelectorError> {
     }
 }
 
-fn combine_if_several(mut children: Vec<Expr>, several: impl FnOnce(Vec<Expr>) -> Expr) -> Expr {
+fn combine_if_several(mut children: Vec<Expr>, combine: impl FnOnce(Vec<Expr>) -> Expr) -> Expr {
     match children.pop() {
         Some(only) if children.is_empty() => only,
         Some(last) => {
             children.push(last);
-            several(children)
+            combine(children)
         }
         None => Expr::Everyone,
     }

@@ -107,7 +107,7 @@ fn a_server_label_hides_a_reported_one() {
 }
 
 #[test]
-fn arrays_and_fields_are_not_labels() {
+fn arrays_count_as_absent_and_field_names_refer_to_fields() {
     let mut agent = agent(&[("name", "label"), ("list", "[1]")], &[]);
     let mut description = (*agent.description).clone();
     description.labels[1].scalar = false;
@@ -142,7 +142,10 @@ fn every_label_can_be_selected() {
         ] {
             assert!(selects(&text, &agent), "{text}");
             let printed = Selector::parse(&text).map(|selector| selector.expr().to_string());
-            assert!(selects(&printed.expect("a selector"), &agent), "{text}");
+            assert!(
+                selects(&printed.expect("the selector should parse"), &agent),
+                "{text}"
+            );
         }
     }
     assert!(selects("ec2.tag.aws:autoscaling:groupName='v 1'", &agent));
@@ -195,7 +198,7 @@ fn a_label_that_may_have_been_cut_is_unknown() {
 fn a_match_depends_on_reports_unless_server_labels_decide_it() {
     let server_labels = [(Arc::from("env"), Arc::from("prod"))];
     let depends = |text: &str, server_labels: &[_]| {
-        let selector = Selector::parse(text).expect("a selector");
+        let selector = Selector::parse(text).expect("the selector should parse");
         selector.depends_on_reports(server_labels)
     };
     for text in [
@@ -281,10 +284,10 @@ fn errors_contain_the_offset() {
 #[test]
 fn exceeded_limits_are_reported_with_the_offset() {
     let parse = |text: &str| Selector::parse(text).map(drop).map_err(|e| e.message);
-    let many = |count: usize, one: &str| vec![one; count].join("&&");
-    assert_eq!(parse(&many(TERMS_MAX, "a")), Ok(()));
-    assert!(parse(&many(TERMS_MAX + 1, "a")).is_err());
-    assert!(parse(&many(TERMS_MAX + 1, "*")).is_err(), "`*` counts");
+    let repeated = |count: usize, one: &str| vec![one; count].join("&&");
+    assert_eq!(parse(&repeated(TERMS_MAX, "a")), Ok(()));
+    assert!(parse(&repeated(TERMS_MAX + 1, "a")).is_err());
+    assert!(parse(&repeated(TERMS_MAX + 1, "*")).is_err(), "`*` counts");
     let values = |count: usize| format!("a in ({})", vec!["b"; count].join(","));
     assert_eq!(parse(&values(VALUES_MAX)), Ok(()));
     assert!(parse(&values(VALUES_MAX + 1)).is_err());
@@ -325,7 +328,7 @@ fn term() -> impl Strategy<Value = String> {
     })
 }
 
-fn text() -> impl Strategy<Value = String> {
+fn selector_text() -> impl Strategy<Value = String> {
     term().prop_recursive(12, 60, 4, |inner| {
         let several = prop::collection::vec(inner.clone(), 1..4);
         prop_oneof![
@@ -346,7 +349,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_printed_tree_parses_to_the_same_tree(text in text()) {
+    fn a_printed_tree_parses_to_the_same_tree(text in selector_text()) {
         let Ok(selector) = Selector::parse(&text) else { return Ok(()) };
         let printed = selector.expr().to_string();
         let again = Selector::parse(&printed).map(|again| again.expr().clone());
@@ -354,7 +357,7 @@ proptest! {
     }
 
     #[test]
-    fn every_parsed_selector_can_be_encoded_and_decoded(text in text()) {
+    fn every_parsed_selector_can_be_encoded_and_decoded(text in selector_text()) {
         let Ok(selector) = Selector::parse(&text) else { return Ok(()) };
         prop_assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));
@@ -382,7 +385,7 @@ proptest! {
 }
 
 #[test]
-fn the_longest_texts_are_within_the_limit_of_the_log() {
+fn the_largest_selectors_fit_into_a_log_entry() {
     let stars = vec!["*"; SOURCE_BYTES_MAX / 2].join(",");
     assert!(
         Selector::parse(&stars).is_err(),
@@ -392,7 +395,7 @@ fn the_longest_texts_are_within_the_limit_of_the_log() {
     let lists = vec![format!("a in({values})"); 7].join(",");
     let nots = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
     for text in [lists, nots] {
-        let selector = Selector::parse(&text).expect("within the limits");
+        let selector = Selector::parse(&text).expect("the selector should be within the limits");
         assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));
         assert_eq!(decoded.as_ref(), Ok(selector.expr()));

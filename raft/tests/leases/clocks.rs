@@ -1,4 +1,4 @@
-//! Seeded random numbers, and the clocks of a node.
+//! The seeded random number generator of the simulation, and the simulated clocks of a node.
 
 /// Deterministic pseudorandom numbers (splitmix64).
 #[derive(Debug)]

@@ -1,5 +1,5 @@
-//! The leader: assigns times to proposals, commits them while it reaches a majority, and combines renewals into
-//! ticks.
+//! The simulated leader. It timestamps proposals, queues them for commit, and combines lease renewals into periodic
+//! `Tick` entries.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use ampora_raft::time::{RenewalStart, STEP_MAX_MS, Stamper};
 
 use crate::world::DisabledRule;
 
-/// The node that waits for the outcome of an entry.
+/// The request that waits for the outcome of an entry. A `usize` is the index of the requesting node.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     NoCaller,
@@ -124,7 +124,8 @@ impl Leader {
         proposal: Proposal,
         waiter: Waiter,
     ) {
-        // A repeated registration must not end the epoch that it created: the first message may be delayed.
+        // A delayed registration can arrive in addition to its retry. The idempotency key prevents the duplicate from
+        // ending the new epoch.
         let mut idempotency = None;
         if let Proposal::RegisterNode(node) = &proposal {
             idempotency = Some(Idempotency {
@@ -153,14 +154,14 @@ impl Leader {
 
     /// Returns the next tick, with all renewals since the last one.
     pub(crate) fn tick(&mut self, ttl_ms: u64) -> (Proposal, Waiter) {
-        let waiting = std::mem::take(&mut self.renewals);
-        let renewals = waiting.iter();
+        let requests = std::mem::take(&mut self.renewals);
+        let renewals = requests.iter();
         let renewals = renewals.map(|(node, epoch, _)| (node_id(*node), *epoch));
         let tick = Proposal::Tick {
             ttl_ms,
             renewals: renewals.collect(),
         };
-        (tick, Waiter::Renewals(waiting))
+        (tick, Waiter::Renewals(requests))
     }
 }
 

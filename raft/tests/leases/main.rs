@@ -1,8 +1,8 @@
 //! Simulates leases on five nodes with drifting and jumping clocks, suspends, network failures and changes of leader.
 //!
 //! The simulation uses the production `Fleet`, `Stamper` and `LeaseClock`, and is determined by a seed. `Violation`
-//! lists the invariants. To prove that the simulation detects violations, each safety rule is disabled once, and must
-//! then cause a violation within a given number of seeds.
+//! lists the invariants. To prove that the simulation detects violations, each safety rule is disabled in one test,
+//! which must then find a violation within a given number of seeds.
 
 mod clocks;
 mod leader;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use world::{DisabledRule, Violation, World};
 
-/// The maximum rate error of clocks, in ppm. The margin of a lease allows for it.
+/// The maximum rate error of clocks, in ppm. The safety margin of a lease covers an error of this size.
 const DRIFT_PPM: u64 = 50_000;
 
 /// Runs one simulation per seed. Returns how often each invariant was violated in total.

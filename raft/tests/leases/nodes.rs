@@ -1,4 +1,5 @@
-//! A node's own view: its epoch, its lease, and what it owns.
+//! The local state of a simulated node: its epoch (the number of its registration), its lease, and the resources that
+//! it considers its own.
 
 use std::collections::BTreeMap;
 

@@ -51,17 +51,17 @@ pub(crate) enum DisabledRule {
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Violation {
-    /// I1: two nodes act as the owner of the same resource.
+    /// Two nodes act as the owner of the same resource.
     TwoOwners,
-    /// I2: a write was accepted with an older fence than an earlier write.
+    /// A write was accepted with an older fence than an earlier write.
     StaleWrite,
-    /// I3: two replicas differ at the same index.
+    /// Two replicas differ at the same index.
     ReplicasDiffer,
-    /// I4: a node was marked dead while its lease was valid by its own clock.
+    /// A node was marked dead while its lease was valid by its own clock.
     DeadWhileValid,
-    /// I5: a resource had no owner, or a node was not live, long after the last failure.
+    /// A resource had no owner, or a node was not live, long after the last failure.
     NotHealed,
-    /// I6: fleet time decreased, or ran faster than all clocks.
+    /// Fleet time decreased, or ran faster than all clocks.
     InvalidFleetTime,
 }
 
@@ -109,7 +109,8 @@ pub(crate) struct World {
     replica: Fleet,
     /// Committed entries that `replica` has not applied yet.
     replica_backlog: VecDeque<(u64, Entry)>,
-    /// The lowest value so far of fleet time minus the time of the fastest possible clock.
+    /// The smallest difference so far between fleet time and the fastest possible clock. If the difference grows, fleet
+    /// time runs too fast.
     min_time_offset_us: i64,
     /// The fence of the last accepted write under each named lease.
     last_write_fences: BTreeMap<&'static str, u64>,
@@ -390,6 +391,7 @@ impl World {
     }
 }
 
+/// Returns the uid of agent number `n`.
 fn uid(n: u64) -> InstanceUid {
     InstanceUid::from_u128(n.into())
 }

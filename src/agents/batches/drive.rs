@@ -1,6 +1,8 @@
-//! The task that proposes batches, one at a time and numbered within an epoch.
+//! The task that proposes this node's batches of session operations to the log, one at a time.
 //!
-//! Without a quorum it logs one warning and keeps retrying.
+//! Batches are numbered from 1 in each epoch. A new epoch begins whenever the node registers with the cluster.
+//!
+//! Without a quorum, the task logs one warning and keeps retrying.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,11 +58,11 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             (epoch, number) = (batch.epoch, 1);
         }
         match commit(&server, number, batch, &mut withheld, &stop).await {
-            BatchResult::Committed(done, ignored) => {
+            BatchResult::Committed(completed, ignored) => {
                 request_full_states(&server, ignored);
-                batches.mark_committed(&done);
+                batches.mark_committed(&completed);
                 number += 1;
-                let ops = overtaken_reports(&done, &mut withheld);
+                let ops = overtaken_reports(&completed, &mut withheld);
                 if !ops.is_empty() {
                     let batch = OpBatch { epoch, ops };
                     drop(commit(&server, number, batch, &mut withheld, &stop).await);
@@ -71,11 +73,11 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 request_full_states(&server, batches.requeue(batch));
                 server.liveness.recheck(epoch);
             }
-            BatchResult::Rejected(done) => {
-                batches.mark_committed(&done);
+            BatchResult::Rejected(completed) => {
+                batches.mark_committed(&completed);
                 request_full_states(
                     &server,
-                    done.iter().filter_map(Completion::reported).collect(),
+                    completed.iter().filter_map(Completion::reported).collect(),
                 );
             }
             BatchResult::Stopped => return,
@@ -98,8 +100,8 @@ enum BatchResult {
 
 /// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
 /// overtaken.
-fn overtaken_reports(done: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
-    let newer: BTreeSet<_> = done.iter().filter_map(Completion::reported).collect();
+fn overtaken_reports(completed: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
+    let newer: BTreeSet<_> = completed.iter().filter_map(Completion::reported).collect();
     let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
     withheld.extract_if(.., is_due).collect()
 }
@@ -113,7 +115,7 @@ async fn commit(
     stop: &CancellationToken,
 ) -> BatchResult {
     let (consensus, proposer) = (&server.consensus, server.proposer);
-    let mut pause = RETRY_FIRST;
+    let mut retry_delay = RETRY_FIRST;
     loop {
         let proposal = Proposal::NodeBatch(NodeBatch {
             node: proposer.node,
@@ -125,7 +127,7 @@ async fn commit(
         let proposed = consensus.propose(origin::of_node(proposer.node), proposal);
         match proposed.await {
             Ok(committed) => {
-                if pause != RETRY_FIRST {
+                if retry_delay != RETRY_FIRST {
                     tracing::info!(batch = number, "session batches are being committed again");
                 }
                 let outcome = committed.outcome;
@@ -144,15 +146,15 @@ async fn commit(
                     tracing::error!(?outcome, batch = number, "a session batch was rejected");
                     return BatchResult::Rejected(completions(&batch));
                 };
-                let done = completions(&batch);
+                let completed = completions(&batch);
                 let ignored = ignored_reports(&batch, &outcomes);
                 let senders = batch.ops.into_iter().map(|queued| queued.answer);
                 send_outcomes(senders, outcomes);
-                return BatchResult::Committed(done, ignored);
+                return BatchResult::Committed(completed, ignored);
             }
             Err(ProposeError::Stopped) => return BatchResult::Stopped,
             Err(error) => {
-                if pause == RETRY_FIRST {
+                if retry_delay == RETRY_FIRST {
                     tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");
                 }
                 if stop.is_cancelled() {
@@ -164,8 +166,8 @@ async fn commit(
                     withheld.extend::<Vec<_>>(reports);
                     batch.ops = rest;
                 }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_MAX);
+                tokio::time::sleep(retry_delay).await;
+                retry_delay = (retry_delay * 2).min(RETRY_MAX);
             }
         }
     }
@@ -183,6 +185,7 @@ fn send_outcomes(
     }
 }
 
+/// Derives the outcome of an operation from the fleet, for a batch that was applied but whose response was lost.
 fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
     let view = server.consensus.view();
     let session = |uid| {
@@ -215,6 +218,7 @@ fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcom
     }
 }
 
+/// Returns the agents whose reports had no effect, because this node did not own them.
 fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<InstanceUid> {
     let results = batch.ops.iter().zip(outcomes);
     results
@@ -224,5 +228,5 @@ fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<Instance
 }
 
 fn completions(batch: &OpBatch) -> Vec<Completion> {
-    batch.ops.iter().filter_map(QueuedOp::done).collect()
+    batch.ops.iter().filter_map(QueuedOp::completion).collect()
 }

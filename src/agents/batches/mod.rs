@@ -1,4 +1,5 @@
-//! Batches this node's claims, releases and reports for the log.
+//! Collects this node's session operations into batches for the log: claims and releases of the ownership of agents,
+//! and the reports of agents.
 //!
 //! Only one numbered batch is in flight at a time, so a retry can never overwrite a newer report.
 //! The queue holds at most one update and a few session changes per agent.
@@ -38,7 +39,7 @@ const ROWS_PER_OP_MAX: usize = 4;
 const SHUTDOWN_MS: u64 = u64::MAX;
 
 /// The minimum delay before the rate limit is checked again.
-const PACE_PAUSE_MS: u64 = 10;
+const RATE_LIMIT_RECHECK_MS: u64 = 10;
 
 /// This node's identity in its proposals. The epoch is kept in [`super::liveness`].
 #[derive(Clone, Copy, Debug)]
@@ -93,8 +94,8 @@ impl Batcher {
         queue.purge();
     }
 
-    /// Resumes proposing in a new epoch; all fences must have been cleared. Returns the agents
-    /// whose reports were dropped.
+    /// Resumes proposing in a new epoch. The caller must first have cleared the fences of all agents. Returns the
+    /// agents whose reports were dropped.
     pub fn resume(&self, epoch: Epoch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
         queue.purge();
@@ -110,11 +111,11 @@ impl Batcher {
     /// any.
     pub fn forget(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
-        let ops = queue.retain_ops(|queued| {
+        let dropped = queue.retain_ops(|queued| {
             queued.survives_epoch() || (queued.reporting_agent() != Some(uid))
         });
         queue.reports.forget(uid);
-        queue.reports.drop_pending(uid) || ops.contains(&uid)
+        queue.reports.drop_pending(uid) || dropped.contains(&uid)
     }
 
     /// Queues a claim. The receiver fails if the node stops first.
@@ -152,7 +153,8 @@ impl Batcher {
         outcome
     }
 
-    /// Releases the reports that were held during the agent's claim, unless the claim included them.
+    /// Releases the reports that were held during the agent's claim, except those that the agent's record already
+    /// contains.
     pub fn claim_settled(
         &self,
         uid: InstanceUid,
@@ -248,11 +250,11 @@ impl Batcher {
     }
 
     /// Returns the number of queued session operations.
-    pub fn waiting(&self) -> usize {
+    pub fn backlog_len(&self) -> usize {
         self.queue.lock().session_ops.len()
     }
 
-    /// Whether everything has reached the log.
+    /// Whether no operation or report is waiting to be committed.
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
         let queue = self.queue.lock();
@@ -291,7 +293,7 @@ impl Batcher {
         let until_due = async {
             match due_ms {
                 Some(due_ms) => {
-                    let ms = due_ms.saturating_sub(now_ms).max(PACE_PAUSE_MS);
+                    let ms = due_ms.saturating_sub(now_ms).max(RATE_LIMIT_RECHECK_MS);
                     tokio::time::sleep(Duration::from_millis(ms)).await;
                 }
                 None => std::future::pending().await,
@@ -335,10 +337,10 @@ impl Batcher {
     }
 
     /// Marks the operations of a batch as no longer in flight.
-    fn mark_committed(&self, done: &[Completion]) {
+    fn mark_committed(&self, completions: &[Completion]) {
         let mut queue = self.queue.lock();
-        for done in done {
-            match done {
+        for completion in completions {
+            match completion {
                 Completion::Reported(uid) => queue.reports.mark_committed(*uid),
                 Completion::Requested(request_key) => {
                     queue.requests.remove(request_key);
@@ -400,7 +402,7 @@ impl OpQueue {
         if now_ms != SHUTDOWN_MS && !self.limiter.allows(now_ms, may_burst) {
             return None;
         }
-        let (uid, update) = self.reports.next_due(now_ms)?;
+        let (uid, update) = self.reports.take_next_due(now_ms)?;
         let op = report(uid, update);
         self.limiter.charge(op_bytes(&op), now_ms);
         Some(QueuedOp { op, answer: None })

@@ -1,4 +1,4 @@
-//! A session operation that waits for the log.
+//! A session operation, such as a claim or a report, that is queued until it can be proposed to the log.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::OpOutcome;
@@ -72,7 +72,7 @@ impl Completion {
 }
 
 impl QueuedOp {
-    pub(super) fn done(&self) -> Option<Completion> {
+    pub(super) fn completion(&self) -> Option<Completion> {
         let completion = || self.request_key().map(Completion::Requested);
         self.reporting_agent()
             .map(Completion::Reported)

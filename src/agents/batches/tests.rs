@@ -24,20 +24,26 @@ fn batches_stay_within_the_entry_limits() {
         let mut queue = batches.queue.lock();
         queue.session_ops.push_back(QueuedOp { op, answer: None });
     }
-    let (mut ops, mut rounds) = (0, 0);
+    let (mut ops, mut batch_count) = (0, 0);
     loop {
         let batch = batches.next_batch(u64::MAX, false).ops;
         if batch.is_empty() {
             break;
         }
-        assert!(batch.iter().map(|w| rows_of(&w.op)).sum::<usize>() <= OPS_PROPOSED_MAX);
-        let bytes: usize = batch.iter().map(|w| op_bytes(&w.op)).sum();
+        assert!(
+            batch
+                .iter()
+                .map(|queued| rows_of(&queued.op))
+                .sum::<usize>()
+                <= OPS_PROPOSED_MAX
+        );
+        let bytes: usize = batch.iter().map(|queued| op_bytes(&queued.op)).sum();
         assert!(bytes <= ENTRY_BYTES_MAX, "{bytes} bytes");
         ops += batch.len();
-        rounds += 1;
+        batch_count += 1;
     }
     assert_eq!(ops, 2_300);
-    assert!(rounds > 4, "{rounds} batches");
+    assert!(batch_count > 4, "{batch_count} batches");
 }
 
 #[test]
@@ -60,15 +66,15 @@ fn reports_are_held_while_a_claim_is_pending() {
         let mut queue = batches.queue.lock();
         queue.reports.add(uid, update, None, 1_000);
     };
-    let next = || batches.next_batch(20_000, false).ops;
+    let next_ops = || batches.next_batch(20_000, false).ops;
     add_report(claimed, "before");
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "after");
-    add_report(owned, "well");
-    let reports: Vec<_> = next().iter().map(QueuedOp::reporting_agent).collect();
+    add_report(owned, "healthy");
+    let reports: Vec<_> = next_ops().iter().map(QueuedOp::reporting_agent).collect();
     assert_eq!(reports, [None, Some(owned)]);
     batches.claim_settled(claimed, || None);
-    let ops = next();
+    let ops = next_ops();
     let [
         QueuedOp {
             op: SessionOp::Report { update, .. },
@@ -78,13 +84,20 @@ fn reports_are_held_while_a_claim_is_pending() {
     else {
         panic!("{ops:?}");
     };
-    let health = update.health.as_ref().expect("health");
+    let health = update
+        .health
+        .as_ref()
+        .expect("the report should contain health");
     assert_eq!(&*health.status, "after");
     assert!(!batches.discard_pending(claimed));
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "gone");
     assert!(batches.discard_pending(claimed));
     batches.claim_settled(claimed, || None);
-    assert_eq!(next().len(), 1, "the claim alone");
-    assert_eq!(next().len(), 0);
+    assert_eq!(
+        next_ops().len(),
+        1,
+        "the batch should contain only the claim"
+    );
+    assert_eq!(next_ops().len(), 0);
 }

@@ -1,4 +1,4 @@
-//! Rate limits reported bodies per agent and tracks which files are still referenced.
+//! Rate limits the bodies (large reports) of each agent, and tracks which files are still referenced.
 //!
 //! For each kind of body, the tracker keeps the body in the agent's record and the newest two, which may not be
 //! committed yet. Files from before this process started are left to the sweep, because other
@@ -18,7 +18,7 @@ const BYTES_PER_MINUTE: u64 = 16 * 1024 * 1024;
 const MINUTE_MS: u64 = 60_000;
 
 /// Bodies kept per agent and kind, in addition to the one in the agent's record.
-const NEWEST: usize = 2;
+const NEWEST_KEPT: usize = 2;
 
 /// The kind of a reported body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,18 +92,22 @@ impl BodyTracker {
         body: (BodyKind, BodyHash),
         bytes: usize,
     ) -> Option<Vec<BodyHash>> {
-        let account = self.agents.entry(reporter.uid).or_default();
-        if let Some(at) = account.bodies.iter().position(|tracked| *tracked == body) {
-            account.bodies[at..].rotate_left(1);
+        let agent_bodies = self.agents.entry(reporter.uid).or_default();
+        if let Some(at) = agent_bodies
+            .bodies
+            .iter()
+            .position(|tracked| *tracked == body)
+        {
+            agent_bodies.bodies[at..].rotate_left(1);
             return Some(Vec::new());
         }
-        if !account.try_charge(bytes as u64, reporter.now_ms) {
+        if !agent_bodies.try_charge(bytes as u64, reporter.now_ms) {
             return None;
         }
         let (kind, hash) = body;
-        account.bodies.push(body);
+        agent_bodies.bodies.push(body);
         *self.ref_counts.entry(hash).or_default() += 1;
-        let replaced = account.take_superseded(kind, reporter.recorded_body(kind));
+        let replaced = agent_bodies.take_superseded(kind, reporter.recorded_body(kind));
         Some(self.release(replaced))
     }
 
@@ -121,18 +125,18 @@ impl BodyTracker {
     /// Stops tracking agents that left this node. Their files are left to the sweep, because their
     /// records may refer to them.
     pub(super) fn retain(&mut self, is_here: impl Fn(InstanceUid) -> bool) {
-        let mut left = Vec::new();
-        self.agents.retain(|uid, account| {
+        let mut departed = Vec::new();
+        self.agents.retain(|uid, agent_bodies| {
             let keep = is_here(*uid);
             if !keep {
-                left.append(&mut account.bodies);
+                departed.append(&mut agent_bodies.bodies);
             }
             keep
         });
-        for (_, hash) in &left {
+        for (_, hash) in &departed {
             self.created.remove(hash);
         }
-        self.release(left);
+        self.release(departed);
         let ref_counts = &self.ref_counts;
         self.created.retain(|hash| ref_counts.contains_key(hash));
     }
@@ -175,7 +179,7 @@ impl AgentBodies {
             .bodies
             .iter()
             .filter(|(body_kind, _)| *body_kind == kind);
-        let mut older = of_kind.count().saturating_sub(NEWEST);
+        let mut older = of_kind.count().saturating_sub(NEWEST_KEPT);
         let replaced = self.bodies.extract_if(.., |(body_kind, hash)| {
             if *body_kind != kind || older == 0 {
                 return false;
@@ -206,7 +210,7 @@ mod tests {
     fn add(tracker: &mut BodyTracker, reporter: &BodyReporter, n: u8) -> Vec<BodyHash> {
         let replaced = tracker.add(reporter, (BodyKind::Effective, hash(n)), 1_000);
         tracker.mark_created(hash(n));
-        let mut replaced = replaced.expect("within the rate");
+        let mut replaced = replaced.expect("the body should be within the rate limit");
         replaced.retain(|hash| tracker.take_unreferenced(*hash));
         replaced
     }
@@ -218,9 +222,9 @@ mod tests {
             assert_eq!(add(&mut tracker, &agent(1, Some(1)), n), [], "{n}");
         }
         assert_eq!(add(&mut tracker, &agent(1, Some(1)), 4), [hash(2)]);
-        assert_eq!(add(&mut tracker, &agent(2, None), 4), [], "the same");
-        let gone = add(&mut tracker, &agent(1, Some(4)), 5);
-        assert_eq!(gone, [hash(1), hash(3)]);
+        assert_eq!(add(&mut tracker, &agent(2, None), 4), [], "a shared body");
+        let deletable = add(&mut tracker, &agent(1, Some(4)), 5);
+        assert_eq!(deletable, [hash(1), hash(3)]);
         assert_eq!(add(&mut tracker, &agent(1, None), 6), [], "agent 2 has 4");
         assert_eq!(add(&mut tracker, &agent(1, None), 5), [], "nothing new");
         assert_eq!(add(&mut tracker, &agent(1, None), 7), [hash(6)]);
@@ -235,7 +239,7 @@ mod tests {
         for n in 100..=110 {
             let body = (BodyKind::Effective, hash(n));
             let replaced = tracker.add(&agent(1, None), body, 1_000);
-            let replaced = replaced.expect("within the rate");
+            let replaced = replaced.expect("the body should be within the rate limit");
             assert!(
                 replaced
                     .iter()
@@ -247,10 +251,14 @@ mod tests {
             add(&mut tracker, &agent(2, None), n);
         }
         tracker.retain(|uid| uid == InstanceUid::from_u128(1));
-        let gone: Vec<_> = (3..=10)
+        let deletable: Vec<_> = (3..=10)
             .flat_map(|n| add(&mut tracker, &agent(1, None), n))
             .collect();
-        assert_eq!(gone, [3, 4, 5, 6, 7, 8].map(hash), "agent 2 may run 1 or 2");
+        assert_eq!(
+            deletable,
+            [3, 4, 5, 6, 7, 8].map(hash),
+            "agent 2 may run 1 or 2"
+        );
         assert_eq!((tracker.agents.len(), tracker.ref_counts.len()), (1, 2));
         tracker.retain(|_| false);
         assert!(tracker.ref_counts.is_empty() && tracker.created.is_empty());
@@ -259,12 +267,13 @@ mod tests {
     #[test]
     fn files_and_bytes_are_rate_limited_per_agent() {
         let count_accepted = |bytes: u64, minutes: u64| {
-            let mut account = AgentBodies::default();
+            let mut agent_bodies = AgentBodies::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);
             times
-                .filter(|now_ms| account.try_charge(bytes, *now_ms))
+                .filter(|now_ms| agent_bodies.try_charge(bytes, *now_ms))
                 .count() as u64
         };
+        // Ten minutes allow 1 200 files or 160 MiB. The initial burst adds up to one minute's allowance.
         let files = count_accepted(10, 10);
         assert!((1_200..=1_320).contains(&files), "{files}");
         let large = 10 * 1024 * 1024;

@@ -23,7 +23,7 @@ fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
     server
         .registry
         .get(client.uid)
-        .expect("the agent is registered")
+        .expect("the agent should be registered")
 }
 
 #[test]
@@ -36,9 +36,9 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
-        let served = agent(nodes.node(1), &first);
+        let server_side = agent(nodes.node(1), &first);
         until(|| {
-            served
+            server_side
                 .with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())
         })
         .await;
@@ -49,7 +49,7 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         // Neither does closing that socket.
         transitions::leave(
             nodes.node(1),
-            &served,
+            &server_side,
             first.source.connection(),
             ReleaseReason::Lost,
         );
@@ -66,20 +66,20 @@ fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
         first.connect().await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
-        let served = agent(nodes.node(1), &first);
-        until(|| served.with(|state| !state.ownership.is_connected())).await;
-        // One message that was in flight, then two signs of life.
+        let server_side = agent(nodes.node(1), &first);
+        until(|| server_side.with(|state| !state.ownership.is_connected())).await;
+        // The first heartbeat may have been in flight during the move. Two more prove that the first agent is alive.
         for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
             nodes.advance(pause_ms);
             assert_eq!(new_uid(&first.heartbeat().await), None);
             until(|| nodes.owner(first.uid) == Some(owner)).await;
         }
-        let here = nodes.node(2);
-        until(|| here.registry.get(second.uid).is_none()).await;
-        let assigned = new_uid(&second.heartbeat().await).expect("another uid");
+        let node_2 = nodes.node(2);
+        until(|| node_2.registry.get(second.uid).is_none()).await;
+        let assigned = new_uid(&second.heartbeat().await).expect("a new uid should be assigned");
         assert_eq!(nodes.owner(first.uid), Some(1));
         assert_eq!(new_uid(&first.heartbeat().await), None);
-        let uid = ampora_raft::ids::InstanceUid::from_slice(&assigned).expect("16 bytes");
+        let uid = ampora_raft::ids::InstanceUid::from_slice(&assigned).expect("a uid has 16 bytes");
         until(|| nodes.owner(uid) == Some(2)).await;
     });
 }
@@ -108,7 +108,8 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
     });
 }
 
-/// Delays a claim until another node owns the session. Returns the late and the newer agent.
+/// Delays a claim until another node owns the session. Returns the client whose claim is late, and the client that
+/// overtook it.
 async fn overtake_claim(nodes: &TestNodes) -> (TestAgent, TestAgent) {
     let server = nodes.node(1);
     server.batches.suspend();
@@ -171,13 +172,16 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         assert_eq!(nodes.session(staying.uid).map(|s| s.epoch), Some(epoch));
         until(|| nodes.node(2).may_act()).await;
         assert_eq!(nodes.owner(moving.uid), Some(1));
-        let gone = agent(nodes.node(2), &moving);
-        until(|| gone.with(|state| !state.ownership.is_connected())).await;
+        let moved = agent(nodes.node(2), &moving);
+        until(|| moved.with(|state| !state.ownership.is_connected())).await;
         // Reports are committed again.
         staying.report_health("well").await;
         until(|| {
             let view = nodes.consensus.view();
-            let record = view.fleet.agent_record(staying.uid).expect("a record");
+            let record = view
+                .fleet
+                .agent_record(staying.uid)
+                .expect("the record should exist");
             record.health.as_ref().is_some_and(|h| &*h.status == "well")
         })
         .await;
@@ -204,8 +208,8 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         first.report_health("old").await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.send_description().await;
-        let served = agent(nodes.node(1), &first);
-        until(|| served.with(|state| !state.ownership.is_connected())).await;
+        let server_side = agent(nodes.node(1), &first);
+        until(|| server_side.with(|state| !state.ownership.is_connected())).await;
         transitions::leave(
             nodes.node(2),
             &agent(nodes.node(2), &second),
@@ -223,7 +227,10 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         other.send_description().await;
         until(|| nodes.owner(other.uid) == Some(1)).await;
         let view = nodes.consensus.view();
-        let record = view.fleet.agent_record(first.uid).expect("a record");
+        let record = view
+            .fleet
+            .agent_record(first.uid)
+            .expect("the record should exist");
         assert_eq!(
             record
                 .health
@@ -236,7 +243,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
 }
 
 #[test]
-fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
+fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
@@ -247,7 +254,7 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
         assert!(nodes.node(1).liveness.epoch().0 > 0);
         let reply = client.heartbeat().await;
         assert_eq!(&reply.instance_uid[..], client.uid.as_bytes());
-        assert_eq!(nodes.owner(client.uid), Some(2), "nothing was given up");
+        assert_eq!(nodes.owner(client.uid), Some(2), "the session is kept");
         let restart = Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,
             target: Target::Agent(client.uid),
@@ -331,20 +338,25 @@ fn health(nodes: &TestNodes, client: &TestAgent) -> Option<String> {
 fn late_grant_drops_reports_from_a_closed_connection() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let mut agent_there = TestAgent::new(nodes.node(1), 1, 10);
-        agent_there.send_description().await;
-        until(|| nodes.owner(agent_there.uid) == Some(1)).await;
+        let mut live = TestAgent::new(nodes.node(1), 1, 10);
+        live.send_description().await;
+        until(|| nodes.owner(live.uid) == Some(1)).await;
         // The first message is read late, and the claim is slow.
-        let slow = nodes.node(2);
-        slow.batches.set_paused(true);
-        let mut dead = agent_there.reconnect_to(slow, 20);
+        let slow_node = nodes.node(2);
+        slow_node.batches.set_paused(true);
+        let mut dead = live.reconnect_to(slow_node, 20);
         dead.report_health("old").await;
-        let served = agent(slow, &dead);
-        transitions::leave(slow, &served, dead.source.connection(), ReleaseReason::Lost);
-        agent_there.report_health("new").await;
+        let server_side = agent(slow_node, &dead);
+        transitions::leave(
+            slow_node,
+            &server_side,
+            dead.source.connection(),
+            ReleaseReason::Lost,
+        );
+        live.report_health("new").await;
         until(|| health(&nodes, &dead).as_deref() == Some("new")).await;
-        slow.batches.set_paused(false);
-        until(|| served.with(|state| !state.ownership.is_claiming())).await;
+        slow_node.batches.set_paused(false);
+        until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(dead.uid).is_none()).await;
         assert_eq!(health(&nodes, &dead).as_deref(), Some("new"));
     });
@@ -363,19 +375,19 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
             ReleaseReason::Lost,
         );
         until(|| nodes.session(client.uid).is_none()).await;
-        let slow = nodes.node(2);
-        slow.batches.set_paused(true);
-        let mut client = client.reconnect_to(slow, 20);
+        let slow_node = nodes.node(2);
+        slow_node.batches.set_paused(true);
+        let mut client = client.reconnect_to(slow_node, 20);
         client.report_health("dropped").await;
-        let served = agent(slow, &client);
+        let server_side = agent(slow_node, &client);
         transitions::leave(
-            slow,
-            &served,
+            slow_node,
+            &server_side,
             client.source.connection(),
             ReleaseReason::Lost,
         );
-        slow.batches.set_paused(false);
-        until(|| served.with(|state| !state.ownership.is_claiming())).await;
+        slow_node.batches.set_paused(false);
+        until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
         let reply = client.heartbeat().await;
@@ -388,12 +400,12 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
 fn held_reports_are_committed_after_a_late_grant() {
     run(async {
         let nodes = TestNodes::start(1).await;
-        let slow = nodes.node(1);
-        slow.batches.set_paused(true);
-        let mut client = TestAgent::new(slow, 1, 10);
+        let slow_node = nodes.node(1);
+        slow_node.batches.set_paused(true);
+        let mut client = TestAgent::new(slow_node, 1, 10);
         client.send_description().await;
         client.report_health("early").await;
-        slow.batches.set_paused(false);
+        slow_node.batches.set_paused(false);
         until(|| health(&nodes, &client).as_deref() == Some("early")).await;
     });
 }
@@ -402,27 +414,32 @@ fn held_reports_are_committed_after_a_late_grant() {
 fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let slow = nodes.node(1);
-        let mut client = TestAgent::new(slow, 1, 10);
+        let slow_node = nodes.node(1);
+        let mut client = TestAgent::new(slow_node, 1, 10);
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(1)).await;
-        slow.batches.set_paused(true);
-        let here = agent(slow, &client);
-        transitions::leave(slow, &here, client.source.connection(), ReleaseReason::Lost);
-        let mut back = client.reconnect_to(slow, 11);
-        back.report_health("back").await;
+        slow_node.batches.set_paused(true);
+        let on_node_1 = agent(slow_node, &client);
+        transitions::leave(
+            slow_node,
+            &on_node_1,
+            client.source.connection(),
+            ReleaseReason::Lost,
+        );
+        let mut returned = client.reconnect_to(slow_node, 11);
+        returned.report_health("back").await;
         // Another node takes the session before the release is committed.
-        let mut passing = client.reconnect_to(nodes.node(2), 20);
-        passing.send_description().await;
+        let mut on_node_2 = client.reconnect_to(nodes.node(2), 20);
+        on_node_2.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        until(|| here.with(|state| state.session.resumable_sequence().is_none())).await;
-        let served = agent(nodes.node(2), &passing);
-        let connection = passing.source.connection();
-        transitions::leave(nodes.node(2), &served, connection, ReleaseReason::Lost);
+        until(|| on_node_1.with(|state| state.session.resumable_sequence().is_none())).await;
+        let server_side = agent(nodes.node(2), &on_node_2);
+        let connection = on_node_2.source.connection();
+        transitions::leave(nodes.node(2), &server_side, connection, ReleaseReason::Lost);
         until(|| nodes.session(client.uid).is_none()).await;
-        slow.batches.set_paused(false);
+        slow_node.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;
-        let reply = back.heartbeat().await;
+        let reply = returned.heartbeat().await;
         assert_eq!(reply.flags & 1, 1, "the full state is requested");
     });
 }

@@ -1,7 +1,7 @@
-//! Counts the deliveries of selector dispatches that this node accepted.
+//! Updates the metric of accepted deliveries for dispatches with a selector whose request this node received.
 //!
-//! The metric distinguishes local from remote agents, which is only known after a dispatch has been
-//! expanded.
+//! The metric distinguishes local from remote agents, which is only possible after the selector has been expanded into
+//! one delivery per agent.
 
 use std::collections::BTreeMap;
 

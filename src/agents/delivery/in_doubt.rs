@@ -1,7 +1,7 @@
 //! Tracks deliveries in doubt: their `Sent` mark was proposed, but the outcome is unknown.
 //!
-//! No effect would trigger another check of these deliveries, so the mark is retried until the log
-//! answers. Only then does this node know whether it may write the instruction.
+//! No change of the fleet would trigger another check of these deliveries, so the mark is proposed again until its
+//! outcome is known. Only then can this node decide whether it may send the instruction to the agent.
 
 use std::collections::BTreeSet;
 
@@ -22,14 +22,14 @@ struct InDoubtSets {
     unknown: BTreeSet<(InstanceUid, DispatchId)>,
 }
 
-/// An attempt to mark a delivery. Dropping it without an answer leaves the delivery in doubt.
+/// An attempt to mark a delivery. Dropping it before the outcome is known leaves the delivery in doubt.
 #[derive(Debug)]
 pub(super) struct MarkAttempt<'a> {
     in_doubt: &'a InDoubt,
     delivery: (InstanceUid, DispatchId),
     /// Whether an earlier attempt left the delivery in doubt.
     pub(super) was_in_doubt: bool,
-    answered: bool,
+    is_resolved: bool,
 }
 
 impl InDoubt {
@@ -44,7 +44,7 @@ impl InDoubt {
             in_doubt: self,
             delivery,
             was_in_doubt: deliveries.unknown.remove(&delivery),
-            answered: false,
+            is_resolved: false,
         })
     }
 
@@ -57,7 +57,7 @@ impl InDoubt {
         self.0.lock().unknown.is_empty()
     }
 
-    pub(super) fn of(&self, uid: InstanceUid) -> Vec<DispatchId> {
+    pub(super) fn dispatches_of(&self, uid: InstanceUid) -> Vec<DispatchId> {
         let deliveries = self.0.lock();
         let first = (uid, DispatchId(0));
         let entries = deliveries
@@ -73,8 +73,8 @@ impl InDoubt {
 
 impl MarkAttempt<'_> {
     /// Ends the attempt with a known outcome. Returns whether the delivery was in doubt before.
-    pub(super) fn answered(mut self) -> bool {
-        self.answered = true;
+    pub(super) fn resolve(mut self) -> bool {
+        self.is_resolved = true;
         self.was_in_doubt
     }
 }
@@ -83,7 +83,7 @@ impl Drop for MarkAttempt<'_> {
     fn drop(&mut self) {
         let mut deliveries = self.in_doubt.0.lock();
         deliveries.in_progress.remove(&self.delivery);
-        if !self.answered {
+        if !self.is_resolved {
             deliveries.unknown.insert(self.delivery);
         }
     }
@@ -100,7 +100,8 @@ pub(super) enum MarkStatus {
     Finished,
 }
 
-/// Looks up a delivery in the fleet. Fails it if this node marked it in a session that has ended.
+/// Looks up a delivery in the fleet. Marks the delivery as failed if this node marked it as sent in a session that has
+/// since ended.
 pub(super) fn check(
     server: &AgentServer,
     dispatch: DispatchId,
@@ -149,24 +150,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_are_exclusive_and_stay_in_doubt_until_answered() {
+    fn attempts_are_exclusive_and_stay_in_doubt_until_resolved() {
         let in_doubt = InDoubt::default();
         let uid = InstanceUid::from_u128;
         for (agent, dispatch) in [(1, 7), (2, 1), (2, u64::MAX), (3, 0)] {
             drop(in_doubt.begin(uid(agent), DispatchId(dispatch)));
         }
-        assert_eq!(in_doubt.of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
+        assert_eq!(
+            in_doubt.dispatches_of(uid(2)),
+            [DispatchId(1), DispatchId(u64::MAX)]
+        );
         let attempt = in_doubt
             .begin(uid(2), DispatchId(1))
-            .expect("no attempt is in progress");
+            .expect("no attempt should be in progress");
         assert!(attempt.was_in_doubt);
         assert!(in_doubt.begin(uid(2), DispatchId(1)).is_none());
-        assert!(attempt.answered());
+        assert!(attempt.resolve());
         let attempt = in_doubt
             .begin(uid(2), DispatchId(1))
-            .expect("no attempt is in progress");
+            .expect("no attempt should be in progress");
         assert!(!attempt.was_in_doubt);
-        assert!(!attempt.answered());
+        assert!(!attempt.resolve());
         in_doubt.forget(uid(3), DispatchId(0));
         assert_eq!(in_doubt.all().len(), 2);
         assert!(!in_doubt.is_empty());

@@ -1,4 +1,5 @@
-//! Hands queued deliveries to the sessions that this node owns.
+//! Hands queued deliveries to the sessions that this node owns. A *delivery* is an operator's instruction for one
+//! agent, and a *mark* is a proposed change of its state.
 //!
 //! The task is level-triggered: each run reads the fleet, so the next run repairs a crash at any
 //! point. A restart or custom message is marked as sent before it is written (at most once); a
@@ -35,7 +36,7 @@ use in_doubt::{InDoubt, MarkStatus};
 pub(crate) const MARKS_MAX: usize = 256;
 
 /// The retry interval for marks that could not be committed.
-const MARKS_PERIOD: Duration = Duration::from_secs(1);
+const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delivery outcomes that are not committed yet. Each sent delivery adds at most one.
 #[derive(Debug, Default)]
@@ -51,7 +52,7 @@ impl PendingMarks {
     pub fn finish_deliveries(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
         let marks: Vec<_> = events
             .into_iter()
-            .filter_map(|event| mark_of(agent, event))
+            .filter_map(|event| mark_for_event(agent, event))
             .collect();
         if !marks.is_empty() {
             self.marks.lock().extend(marks);
@@ -60,7 +61,7 @@ impl PendingMarks {
     }
 
     /// Returns the number of pending marks.
-    pub fn waiting(&self) -> usize {
+    pub fn backlog_len(&self) -> usize {
         self.marks.lock().len()
     }
 
@@ -95,7 +96,10 @@ pub(super) fn finish(
     });
     server.pending_marks.finish_deliveries(uid, rest);
     let pushes: Vec<SessionEvent> = pushes;
-    for mark in pushes.into_iter().filter_map(|event| mark_of(uid, event)) {
+    for mark in pushes
+        .into_iter()
+        .filter_map(|event| mark_for_event(uid, event))
+    {
         let delivery = view.fleet.delivery(mark.dispatch, uid);
         let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
         server.pending_marks.add(Mark {
@@ -116,7 +120,7 @@ fn explain_restarts(
     }) {
         let view = server.consensus.view();
         let error = restarts::error(&view.fleet, agent, server.clock.wall_ms());
-        if let Some(mark) = mark_of(agent, event) {
+        if let Some(mark) = mark_for_event(agent, event) {
             server.pending_marks.add(Mark {
                 to: MarkTo::Failed(error),
                 ..mark
@@ -126,7 +130,7 @@ fn explain_restarts(
     events
 }
 
-fn mark_of(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
+fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
     let (id, to) = match event {
         SessionEvent::RestartConfirmed(id)
         | SessionEvent::PushSucceeded(id)
@@ -167,7 +171,7 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
         let is_in_doubt = !server.pending_marks.in_doubt.is_empty();
         let (agents, dispatches) = tokio::select! {
             taken = server.changes.next_deliveries() => taken,
-            () = tokio::time::sleep(MARKS_PERIOD), if is_in_doubt => {
+            () = tokio::time::sleep(MARK_RETRY_INTERVAL), if is_in_doubt => {
                 in_doubt::resolve_departed(&server);
                 let unresolved = server.pending_marks.in_doubt.all().into_iter();
                 (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
@@ -191,7 +195,7 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
 
 /// Proposes pending marks until `stop` is cancelled.
 pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(MARKS_PERIOD);
+    let mut tick = tokio::time::interval(MARK_RETRY_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -218,9 +222,9 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Whether deliveries wait for this agent.
-pub fn is_waiting(server: &AgentServer, uid: InstanceUid) -> bool {
+pub fn has_pending_deliveries(server: &AgentServer, uid: InstanceUid) -> bool {
     let is_in_doubt = !server.pending_marks.in_doubt.is_empty()
-        && !server.pending_marks.in_doubt.of(uid).is_empty();
+        && !server.pending_marks.in_doubt.dispatches_of(uid).is_empty();
     is_in_doubt
         || server
             .consensus
@@ -239,12 +243,12 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
         return;
     };
     let view = server.consensus.view();
-    let mut waiting: Vec<_> = server.pending_marks.in_doubt.of(uid);
-    waiting.extend(view.fleet.sendable_to(uid));
+    let mut dispatches: Vec<_> = server.pending_marks.in_doubt.dispatches_of(uid);
+    dispatches.extend(view.fleet.sendable_to(uid));
     // Deliver in creation order, without duplicates.
-    waiting.sort_unstable();
-    waiting.dedup();
-    for dispatch in waiting {
+    dispatches.sort_unstable();
+    dispatches.dedup();
+    for dispatch in dispatches {
         let Some(fence) = agent.fence().filter(|_| server.may_act()) else {
             return;
         };
@@ -260,10 +264,10 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                     }
                     continue;
                 }
-                if may_write(server, dispatch, uid, fence).await {
+                if acquire_right_to_write(server, dispatch, uid, fence).await {
                     record_dispatch_age(server, dispatch);
-                    if let Err(why) = agent.restart(InstructionId(dispatch.0)) {
-                        fail(server, dispatch, uid, to_delivery_error(&why));
+                    if let Err(error) = agent.restart(InstructionId(dispatch.0)) {
+                        fail(server, dispatch, uid, to_delivery_error(&error));
                     }
                 }
             }
@@ -277,15 +281,15 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                 if !agent.can_queue_message() {
                     return;
                 }
-                if may_write(server, dispatch, uid, fence).await {
+                if acquire_right_to_write(server, dispatch, uid, fence).await {
                     record_dispatch_age(server, dispatch);
                     let message = wire::CustomMessage {
                         capability: capability.to_string(),
                         r#type: message_type.to_string(),
                         data: data.into(),
                     };
-                    if let Err(why) = agent.custom_message(InstructionId(dispatch.0), message) {
-                        fail(server, dispatch, uid, to_delivery_error(&why));
+                    if let Err(error) = agent.custom_message(InstructionId(dispatch.0), message) {
+                        fail(server, dispatch, uid, to_delivery_error(&error));
                     }
                 }
             }
@@ -295,7 +299,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
 
 /// Marks an at-most-once delivery as sent. Returns whether the caller has the exclusive right to
 /// write it.
-async fn may_write(
+async fn acquire_right_to_write(
     server: &AgentServer,
     dispatch: DispatchId,
     uid: InstanceUid,
@@ -308,7 +312,7 @@ async fn may_write(
     if was_queued {
         match mark_sent(server, dispatch, uid, fence, None).await {
             Some(true) => {
-                attempt.answered();
+                attempt.resolve();
                 return true;
             }
             // If the proposal reached the leader twice, this is the outcome of the duplicate.
@@ -316,8 +320,8 @@ async fn may_write(
             None => return false,
         }
     }
-    // A mark from this attempt, or from an earlier one in doubt, has not been followed by a write.
-    let is_unwritten = attempt.answered() || was_queued;
+    // If this attempt or an earlier one in doubt made the mark, the instruction has not been written yet.
+    let is_unwritten = attempt.resolve() || was_queued;
     is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
 }
 
@@ -336,7 +340,7 @@ async fn push(
         && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued
     {
         // Already pushed and marked; the session is waiting for the agent's status.
-        attempt.answered();
+        attempt.resolve();
         return;
     }
     let desired = fleet
@@ -344,7 +348,7 @@ async fn push(
         .and_then(|record| fleet.desired(record).version);
     let Some(version) = desired else {
         fail(server, dispatch, uid, DeliveryError::NothingAssigned);
-        attempt.answered();
+        attempt.resolve();
         return;
     };
     match agent.push_config(InstructionId(dispatch.0)) {
@@ -355,12 +359,12 @@ async fn push(
                 record_dispatch_age(server, dispatch);
             }
             if taken.is_some() {
-                attempt.answered();
+                attempt.resolve();
             }
         }
-        Err(why) => {
-            fail(server, dispatch, uid, to_delivery_error(&why));
-            attempt.answered();
+        Err(error) => {
+            fail(server, dispatch, uid, to_delivery_error(&error));
+            attempt.resolve();
         }
     }
 }
@@ -428,7 +432,7 @@ async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16
     }
 }
 
-/// Returns the final state of a sent delivery, as far as the fleet shows it.
+/// Returns the final state of a sent delivery, as far as it can be derived from the agent's record.
 pub(crate) fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
     let Some(hash) = delivery.sent_hash else {
         return MarkTo::Failed(DeliveryError::OutcomeUnknown);

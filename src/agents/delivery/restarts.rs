@@ -8,7 +8,7 @@ use ampora_raft::records::{AgentRecord, DeliveryError};
 use crate::agents::convert::clip;
 
 /// Tolerance for a new process that appears just before the command is recorded as written.
-const EARLY_MS: u64 = 2_000;
+const EARLY_START_TOLERANCE_MS: u64 = 2_000;
 
 /// The maximum number of agents with the same name to examine.
 const SAME_NAME_MAX: usize = 64;
@@ -21,7 +21,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
     let seconds = RESTART_CONFIRM_MS / 1000;
     let health = agent.health.as_ref().filter(|health| !health.healthy);
     let text = if !fleet.session_valid(agent) {
-        match successor(fleet, agent, wall_ms) {
+        match find_successor(fleet, agent, wall_ms) {
             Some(new) => format!(
                 "the process came back as another agent, {}: it chooses a new instance uid with each start",
                 new.uid
@@ -33,7 +33,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
         let error = errors.map(|text| &**text).find(|text| !text.is_empty());
         let error = error.unwrap_or("it gives no reason");
         format!("the agent was not healthy again within {seconds} s: {error}")
-    } else if let Some(new) = successor(fleet, agent, wall_ms) {
+    } else if let Some(new) = find_successor(fleet, agent, wall_ms) {
         // A polling process that ends without a disconnect message counts as connected for minutes.
         format!(
             "no restart was seen within {seconds} s, but agent {} appeared with the same name: the process \
@@ -47,10 +47,14 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
 }
 
 /// Finds an agent with the same name and type that first appeared after the restart.
-fn successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
-    let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_MS);
-    let namesakes = fleet.agents_named(&agent.description.name);
-    let mut recent = namesakes.take(SAME_NAME_MAX).filter(|other| {
+fn find_successor<'a>(
+    fleet: &'a Fleet,
+    agent: &AgentRecord,
+    wall_ms: u64,
+) -> Option<&'a AgentRecord> {
+    let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_START_TOLERANCE_MS);
+    let same_name = fleet.agents_named(&agent.description.name);
+    let mut recent = same_name.take(SAME_NAME_MAX).filter(|other| {
         other.uid != agent.uid
             && other.first_seen_ms >= since_ms
             && other.description.agent_type == agent.description.agent_type
@@ -64,7 +68,7 @@ mod tests {
     use crate::agents::testing::{TestAgent, TestNodes, run};
 
     #[test]
-    fn a_successor_is_named_while_the_old_process_still_counts_as_connected() {
+    fn the_error_names_the_new_agent_while_the_old_process_still_counts_as_connected() {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);

@@ -10,13 +10,13 @@ use super::*;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::testing::{TestNodes, run, until};
 use crate::agents::timers::release_silent_polls;
-use crate::opamp::AgentHandler as By;
+use crate::opamp::AgentHandler as _;
 
 /// An in-memory link to another node.
 struct TestLink {
     to: Arc<AgentServer>,
-    open: AtomicBool,
-    hops: AtomicU64,
+    is_connected: AtomicBool,
+    forwarded_polls: AtomicU64,
 }
 
 impl RemoteNodes for TestLink {
@@ -27,9 +27,9 @@ impl RemoteNodes for TestLink {
         _: Duration,
     ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
         assert_eq!(node, self.to.proposer.node);
-        self.hops.fetch_add(1, Ordering::Relaxed);
+        self.forwarded_polls.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
-            if self.open.load(Ordering::Relaxed) {
+            if self.is_connected.load(Ordering::Relaxed) {
                 Ok(serve_poll(&self.to, exchange).await)
             } else {
                 Err(io::ErrorKind::NotConnected.into())
@@ -73,7 +73,7 @@ impl Poller {
         let polled = endpoint.poll(peer, message.encode_to_vec().into());
         let reply = polled.await.ok()?;
         self.sequence += 1;
-        Some(wire::ServerToAgent::decode(reply.bytes).expect("a reply"))
+        Some(wire::ServerToAgent::decode(reply.bytes).expect("the reply should decode"))
     }
 }
 
@@ -82,38 +82,40 @@ fn link_nodes(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
     [(1, 2), (2, 1)].map(|(from, to)| {
         let link = Arc::new(TestLink {
             to: nodes.node(to).clone(),
-            open: AtomicBool::new(true),
-            hops: AtomicU64::new(0),
+            is_connected: AtomicBool::new(true),
+            forwarded_polls: AtomicU64::new(0),
         });
         assert!(nodes.node(from).remote_nodes.set(link.clone()).is_ok());
         link
     })
 }
 
-fn poller() -> Poller {
+fn new_poller() -> Poller {
     Poller {
+        // The high bits set the version and variant of a UUIDv7.
         uid: InstanceUid::from_u128(5 | 7 << 76 | 8 << 60),
         sequence: 0,
     }
 }
 
-/// C-051, C-101.
+/// Polls that alternate between two nodes stay with the first owner (C-051, C-101).
 #[test]
 fn polls_to_either_node_are_one_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let [link, _back] = link_nodes(&nodes);
-        let mut agent = poller();
+        let mut agent = new_poller();
         for iteration in 0..20 {
             let server = nodes.node(if iteration % 2 == 0 { 2 } else { 1 });
-            let reply = agent.poll(server).await.expect("an answer");
+            let reply = agent.poll(server).await.expect("the poll should be served");
             assert!(
                 iteration == 0 || reply.flags == 0,
-                "{iteration}: asked again"
+                "{iteration}: the full state was requested again"
             );
             until(|| nodes.owner(agent.uid) == Some(2)).await;
         }
-        assert_eq!(link.hops.load(Ordering::Relaxed), 10);
+        // Half of the 20 polls reached node 1, which forwarded them.
+        assert_eq!(link.forwarded_polls.load(Ordering::Relaxed), 10);
     });
 }
 
@@ -125,14 +127,17 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
         let nodes = TestNodes::start(2).await;
         let [link, _back] = link_nodes(&nodes);
         for number in 0..5 {
-            let uid = InstanceUid::from_u128(poller().uid.as_u128() + number);
+            let uid = InstanceUid::from_u128(new_poller().uid.as_u128() + number);
             let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
-            let hops = link.hops.load(Ordering::Relaxed);
+            let forwarded_polls = link.forwarded_polls.load(Ordering::Relaxed);
             let polls = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
             // A request to retry means that the claim was slow.
             let flags = [polls.0, polls.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             if flags == [0, 0] && nodes.owner(uid) == Some(2) {
-                assert_eq!(link.hops.load(Ordering::Relaxed), hops + 1);
+                assert_eq!(
+                    link.forwarded_polls.load(Ordering::Relaxed),
+                    forwarded_polls + 1
+                );
                 assert!(nodes.node(1).registry.get(uid).is_none());
                 return;
             }
@@ -146,11 +151,11 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let links = link_nodes(&nodes);
-        let mut agent = poller();
+        let mut agent = new_poller();
         assert!(agent.poll(nodes.node(2)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(2)).await;
         for link in &links {
-            link.open.store(false, Ordering::Relaxed);
+            link.is_connected.store(false, Ordering::Relaxed);
         }
         assert!(agent.poll(nodes.node(1)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(1)).await;
@@ -181,7 +186,7 @@ fn forwarded_poll_is_never_forwarded_again() {
             token: None,
             headers: Vec::new(),
             body: wire::AgentToServer {
-                instance_uid: Bytes::copy_from_slice(poller().uid.as_bytes()),
+                instance_uid: Bytes::copy_from_slice(new_poller().uid.as_bytes()),
                 ..Default::default()
             }
             .encode_to_vec()
@@ -189,12 +194,15 @@ fn forwarded_poll_is_never_forwarded_again() {
         };
         let reply = serve_poll(nodes.node(1), exchange.clone()).await;
         assert_eq!(reply.status, MISDIRECTED);
-        let broken = ForwardedPoll {
+        let malformed = ForwardedPoll {
             body: Bytes::from_static(&[0xff]),
             ..exchange
         };
-        assert_eq!(serve_poll(nodes.node(1), broken).await.status, BAD_REQUEST);
-        assert_eq!(nodes.owner(poller().uid), None);
+        assert_eq!(
+            serve_poll(nodes.node(1), malformed).await.status,
+            BAD_REQUEST
+        );
+        assert_eq!(nodes.owner(new_poller().uid), None);
     });
 }
 
@@ -204,7 +212,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        let mut agent = poller();
+        let mut agent = new_poller();
         for iteration in 0..4 {
             until(|| server.may_act()).await;
             assert!(agent.poll(server).await.is_some());
@@ -223,7 +231,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
                 until(|| nodes.owner(agent.uid).is_none()).await;
             }
         }
-        // Any agent times out after three of its intervals.
+        // The agent does time out after three of its intervals, which is 30 minutes.
         nodes.advance(1_300_000);
         release_silent_polls(server);
         until(|| nodes.owner(agent.uid).is_none()).await;

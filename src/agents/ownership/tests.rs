@@ -62,7 +62,10 @@ impl LogModel {
         }
         for action in actions {
             if *action == Action::Claim {
-                assert!(!self.has_claim && self.session.is_none(), "a second claim");
+                assert!(
+                    !self.has_claim && self.session.is_none(),
+                    "the agent was claimed twice"
+                );
                 (self.has_claim, self.holds_reports) = (true, true);
             } else if *action == Action::SettleClaim {
                 self.holds_reports = false;
@@ -88,12 +91,13 @@ fn replay(
 }
 
 #[test]
-fn each_end_of_a_session_has_its_actions() {
+fn each_way_of_ending_a_session_returns_the_expected_actions() {
     use Action::*;
     let (socket, fence, reason) = (ConnectionKey(1), Fence(1), ReleaseReason::Drained);
     let mut owned = Ownership::new(false);
     assert_eq!(owned.handle(Event::Connected(socket)), []);
     assert_eq!(owned.handle(Event::ClaimWanted), [Claim]);
+    // `{ owned }` copies the state, so handling an event on it leaves `owned` unchanged.
     let disconnect = Event::Disconnected(socket, reason);
     assert_eq!(
         { owned }.handle(disconnect),
@@ -109,9 +113,9 @@ fn each_end_of_a_session_has_its_actions() {
         [SettleClaim, RecordAllReports, Begin(fence)]
     );
 
-    let after = |event| { owned }.handle(event);
+    let actions_for = |event| { owned }.handle(event);
     assert_eq!(
-        after(disconnect),
+        actions_for(disconnect),
         [
             ConnectionLost(socket),
             RecordDisconnect(fence, reason),
@@ -119,10 +123,10 @@ fn each_end_of_a_session_has_its_actions() {
         ]
     );
     assert_eq!(
-        after(Event::EpochEnded),
+        actions_for(Event::EpochEnded),
         [ResetLastReported, AbandonInstructions { moved: false }]
     );
-    let given_up = |last| {
+    let yield_actions = |last| {
         vec![
             ResetLastReported,
             AbandonInstructions { moved: true },
@@ -133,14 +137,14 @@ fn each_end_of_a_session_has_its_actions() {
     for (end, mut expected) in [
         (SessionEnd::Vacant, vec![RequestFullState, Claim]),
         (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
-        (SessionEnd::Taken(Takeover::Moved), given_up(Displace)),
+        (SessionEnd::Taken(Takeover::Moved), yield_actions(Displace)),
         (
             SessionEnd::Taken(Takeover::TakenBack),
-            given_up(Dismiss(socket)),
+            yield_actions(Dismiss(socket)),
         ),
     ] {
         expected.insert(0, RecordEnd(fence, end));
-        assert_eq!(after(Event::SessionEnded(fence, end)), expected);
+        assert_eq!(actions_for(Event::SessionEnded(fence, end)), expected);
     }
 }
 

@@ -10,12 +10,12 @@ use crate::agents::testing::{TestAgent, TestNodes, run, until};
 use crate::agents::transitions;
 
 /// Drains the history queue and returns the kinds of its events.
-fn kinds(server: &AgentServer) -> Vec<EventKind> {
+fn take_kinds(server: &AgentServer) -> Vec<EventKind> {
     let events = server.history.take_all();
     events.iter().map(|pending| pending.event.kind()).collect()
 }
 
-fn disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
+fn take_disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
     let events = server.history.take_all().into_iter();
     let ends = events.filter_map(|pending| {
         if let AgentEvent::Disconnected(why) = pending.event {
@@ -120,7 +120,10 @@ fn repeated_reports_are_recorded_once() {
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
         let events = server.history.take_all();
-        let fence = nodes.session(agent.uid).expect("a session").fence;
+        let fence = nodes
+            .session(agent.uid)
+            .expect("the agent should have a session")
+            .fence;
         assert!(
             events
                 .iter()
@@ -132,31 +135,31 @@ fn repeated_reports_are_recorded_once() {
         agent.send(typical_report(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
         assert_eq!(
-            kinds(server),
+            take_kinds(server),
             [Health, ConfigStatus, EffectiveConfig, Packages]
         );
         // Timestamps, progress and a repeated description are not changes.
         agent.send(typical_report(2)).await;
         agent.send_description().await;
         agent.heartbeat().await;
-        assert_eq!(kinds(server), []);
+        assert_eq!(take_kinds(server), []);
 
-        // Each change and its reversal are recorded, even if the fleet record lags.
+        // Each change and its reversal are recorded, even if the fleet record has not been updated yet.
         for _ in 0..2 {
             agent.send(health("StatusRecoverableError", 3)).await;
-            assert_eq!(kinds(server), [Health]);
+            assert_eq!(take_kinds(server), [Health]);
             agent.send(health("StatusOK", 4)).await;
-            assert_eq!(kinds(server), [Health]);
+            assert_eq!(take_kinds(server), [Health]);
         }
         let failed = wire::RemoteConfigStatuses::Failed;
         for error in ["pid 17", "pid 18"] {
             agent.send(config_status(failed, error)).await;
-            assert_eq!(kinds(server), [ConfigStatus]);
+            assert_eq!(take_kinds(server), [ConfigStatus]);
         }
         agent.send(effective("x: 2")).await;
-        assert_eq!(kinds(server), [EffectiveConfig]);
+        assert_eq!(take_kinds(server), [EffectiveConfig]);
         agent.send(packages("2", 0.5)).await;
-        assert_eq!(kinds(server), [Packages]);
+        assert_eq!(take_kinds(server), [Packages]);
     });
 }
 
@@ -169,9 +172,9 @@ fn capabilities_are_recorded_with_the_description() {
         // The agent has no description yet.
         agent.heartbeat().await;
         agent.wait_until_owned().await;
-        assert_eq!(kinds(server), [EventKind::Connected]);
+        assert_eq!(take_kinds(server), [EventKind::Connected]);
         agent.send_description().await;
-        assert_eq!(kinds(server), [EventKind::Description]);
+        assert_eq!(take_kinds(server), [EventKind::Description]);
         until(|| server.batches.is_idle()).await;
         agent.capabilities |= 0x800;
         agent.heartbeat().await;
@@ -202,31 +205,34 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         let mut agent = TestAgent::new(nodes.node(1), 1, 10);
         agent.connect().await;
         agent.send(typical_report(1)).await;
-        kinds(nodes.node(1));
+        take_kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
-            let here = agent.server.clone();
-            let served = here
+            let previous_node = agent.server.clone();
+            let registered_agent = previous_node
                 .registry
                 .get(agent.uid)
-                .expect("the agent is registered");
+                .expect("the agent should be registered");
             transitions::leave(
-                &here,
-                &served,
+                &previous_node,
+                &registered_agent,
                 agent.source.connection(),
                 ReleaseReason::Lost,
             );
-            assert_eq!(disconnect_reasons(&here), [DisconnectReason::Lost]);
+            assert_eq!(
+                take_disconnect_reasons(&previous_node),
+                [DisconnectReason::Lost]
+            );
             agent = agent.reconnect_to(nodes.node(number), connection);
             agent.connect().await;
             agent.send(typical_report(connection)).await;
             assert_eq!(
-                kinds(nodes.node(number)),
+                take_kinds(nodes.node(number)),
                 [EventKind::Connected],
                 "{connection}"
             );
         }
         agent.send(effective("x: 2")).await;
-        assert_eq!(kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
+        assert_eq!(take_kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
     });
 }
 
@@ -240,7 +246,7 @@ fn baseline_follows_changes_made_on_another_node() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         second.send(effective("x: 2")).await;
-        until(|| disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
+        until(|| take_disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
         until(|| nodes.node(2).batches.is_idle()).await;
         let mut third = second.reconnect_to(nodes.node(1), 30);
         third.send_description().await;
@@ -253,7 +259,7 @@ fn baseline_follows_changes_made_on_another_node() {
         })
         .await;
         let expected = [EventKind::Connected, EventKind::EffectiveConfig];
-        assert_eq!(kinds(nodes.node(1)), expected);
+        assert_eq!(take_kinds(nodes.node(1)), expected);
     });
 }
 
@@ -270,40 +276,45 @@ fn disconnect_events_carry_their_reason() {
                 ..Default::default()
             })
             .await;
-        assert_eq!(disconnect_reasons(server), [DisconnectReason::Goodbye]);
+        assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
-        if let Some(served) = server.registry.get(agent.uid) {
+        if let Some(registered_agent) = server.registry.get(agent.uid) {
             transitions::leave(
                 server,
-                &served,
+                &registered_agent,
                 agent.source.connection(),
                 ReleaseReason::Lost,
             );
         }
-        assert_eq!(disconnect_reasons(server), []);
-        for (connection, reason, ended) in [
+        assert_eq!(take_disconnect_reasons(server), []);
+        for (connection, reason, expected_reason) in [
             (11, ReleaseReason::Drained, DisconnectReason::Drained),
             (12, ReleaseReason::Lost, DisconnectReason::Lost),
         ] {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
-            let served = server
+            let registered_agent = server
                 .registry
                 .get(agent.uid)
-                .expect("the agent is registered");
-            transitions::leave(server, &served, agent.source.connection(), reason);
-            assert_eq!(disconnect_reasons(server), [ended]);
+                .expect("the agent should be registered");
+            transitions::leave(server, &registered_agent, agent.source.connection(), reason);
+            assert_eq!(take_disconnect_reasons(server), [expected_reason]);
         }
         agent = agent.reconnect_to(server, 13);
         agent.connect().await;
-        let session = nodes.session(agent.uid).expect("a session");
+        let session = nodes
+            .session(agent.uid)
+            .expect("the agent should have a session");
         let forget = Proposal::ForgetAgent {
             agent: agent.uid,
             fence: Some(session.fence),
         };
         nodes.propose(forget).await;
         until(|| server.history.len() > 1).await;
-        assert_eq!(disconnect_reasons(server), [DisconnectReason::Forgotten]);
+        assert_eq!(
+            take_disconnect_reasons(server),
+            [DisconnectReason::Forgotten]
+        );
     });
 }
 
@@ -322,18 +333,21 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         ] {
             agent.send(health(status, 1)).await;
         }
-        assert_eq!(kinds(server), []);
+        assert_eq!(take_kinds(server), []);
         server.batches.set_paused(false);
         until(|| server.history.len() == 3).await;
         let events = server.history.take_all();
-        let fence = nodes.session(agent.uid).expect("a session").fence;
+        let fence = nodes
+            .session(agent.uid)
+            .expect("the agent should have a session")
+            .fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
         assert_eq!(recorded, [Connected, Description, Health]);
         // The newest held report has become the baseline.
         agent.send(health("StatusRecoverableError", 2)).await;
-        assert_eq!(kinds(server), []);
+        assert_eq!(take_kinds(server), []);
         assert_eq!(server.history.reserved_bytes(), 0);
     });
 }
@@ -348,13 +362,13 @@ fn held_reports_are_dropped_on_disconnect() {
         agent.send_description().await;
         agent.send(effective("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
-        let served = server
+        let registered_agent = server
             .registry
             .get(agent.uid)
-            .expect("the agent is registered");
+            .expect("the agent should be registered");
         transitions::leave(
             server,
-            &served,
+            &registered_agent,
             agent.source.connection(),
             ReleaseReason::Lost,
         );
@@ -366,7 +380,7 @@ fn held_reports_are_dropped_on_disconnect() {
             record.is_some_and(|record| record.released.is_some())
         };
         until(is_released).await;
-        assert_eq!(kinds(server), []);
+        assert_eq!(take_kinds(server), []);
     });
 }
 
@@ -376,7 +390,10 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         let nodes = TestNodes::start(2).await;
         let mut agent = TestAgent::new(nodes.node(2), 1, 10);
         agent.connect().await;
-        let fence = nodes.session(agent.uid).expect("a session").fence;
+        let fence = nodes
+            .session(agent.uid)
+            .expect("the agent should have a session")
+            .fence;
         nodes.expire_lease(2).await;
         let before = nodes.consensus.view();
         let removal = Retention::ForgetAgents {
@@ -386,7 +403,11 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         };
         let server = nodes.node(1);
         super::record_dead_owners(server, &before.fleet, &removal);
-        assert_eq!(disconnect_reasons(server), [], "nothing has happened yet");
+        assert_eq!(
+            take_disconnect_reasons(server),
+            [],
+            "nothing has happened yet"
+        );
         nodes.propose(Proposal::Retention(removal.clone())).await;
         super::record_dead_owners(server, &before.fleet, &removal);
         let events = server.history.take_all();
@@ -396,10 +417,10 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
             panic!("{events:?}");
         };
         assert_eq!(why, DisconnectReason::OwnerDied(NodeId(2)));
-        // The next pass finds nothing.
+        // A second run of retention records no further event.
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(removal.clone())).await;
         super::record_dead_owners(server, &before.fleet, &removal);
-        assert_eq!(disconnect_reasons(server), []);
+        assert_eq!(take_disconnect_reasons(server), []);
     });
 }

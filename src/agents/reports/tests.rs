@@ -69,7 +69,7 @@ fn update_that_a_late_claim_has_recorded_is_not_proposed_again() {
         let mut reports = PendingReports::default();
         if is_in_flight {
             reports.add(UID, health_update(health(false, "")), None, 0);
-            reports.next_due(0).expect("due");
+            reports.take_next_due(0).expect("an update should be due");
         }
         reports.add(UID, health_update(health(healthy, "")), None, 0);
         reports.drop_if_recorded(UID, Some(&record()));
@@ -81,31 +81,39 @@ fn update_that_a_late_claim_has_recorded_is_not_proposed_again() {
 fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, health_update(health(false, "a")), Some(&record), 1_000);
-    assert!(reports.next_due(1_000).is_some());
+    assert!(reports.take_next_due(1_000).is_some());
     reports.add(UID, health_update(health(false, "b")), Some(&record), 2_000);
     reports.add(UID, health_update(health(false, "c")), Some(&record), 3_000);
     assert_eq!(reports.next_due_ms(), Some(6_000));
-    assert!(reports.next_due(5_999).is_none());
-    let (_, update) = reports.next_due(6_000).expect("due");
+    assert!(reports.take_next_due(5_999).is_none());
+    let (_, update) = reports
+        .take_next_due(6_000)
+        .expect("an update should be due");
     assert_eq!(
-        &*update.health.expect("health").last_error,
+        &*update
+            .health
+            .expect("the update should include health")
+            .last_error,
         "c",
-        "newest wins"
+        "the newest report should replace earlier ones"
     );
-    assert!(reports.next_due(u64::MAX).is_none());
+    assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
 #[test]
 fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, status(ConfigStatus::Applied), Some(&record), 0);
-    assert!(reports.next_due(0).is_some());
+    assert!(reports.take_next_due(0).is_some());
     reports.add(UID, health_update(health(false, "")), Some(&record), 1);
-    assert!(reports.next_due(1).is_some(), "whatever is in flight");
+    assert!(
+        reports.take_next_due(1).is_some(),
+        "due despite the update in flight"
+    );
     reports.add(UID, health_update(health(true, "")), Some(&record), 2);
-    assert_eq!(reports.next_due_ms(), Some(1 + DECIDING_INTERVAL_MS));
+    assert_eq!(reports.next_due_ms(), Some(1 + STATE_INTERVAL_MS));
     reports.add(UID, health_update(health(false, "")), Some(&record), 3);
-    assert_eq!(reports.next_due_ms(), Some(1 + DECIDING_INTERVAL_MS));
+    assert_eq!(reports.next_due_ms(), Some(1 + STATE_INTERVAL_MS));
 }
 
 #[test]
@@ -123,17 +131,17 @@ fn cleared_failure_is_proposed_again() {
     record.config.reported_hash = Some(vec![1; 32]);
     record.config.failed_hash = Some(ampora_raft::ids::ConfigHash([1; 32]));
     reports.add(UID, failed(), Some(&record), 0);
-    assert!(reports.next_due(u64::MAX).is_none());
+    assert!(reports.take_next_due(u64::MAX).is_none());
     record.config.failed_hash = None;
     reports.add(UID, failed(), Some(&record), 0);
-    assert!(reports.next_due(0).is_some());
+    assert!(reports.take_next_due(0).is_some());
 }
 
 #[test]
 fn text_changes_are_proposed_once_a_minute() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, health_update(health(true, "a")), Some(&record), 0);
-    assert!(reports.next_due(0).is_some());
+    assert!(reports.take_next_due(0).is_some());
     reports.mark_committed(UID);
     reports.add(
         UID,
@@ -148,16 +156,16 @@ fn text_changes_are_proposed_once_a_minute() {
 fn configuration_status_never_waits() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, status(ConfigStatus::Applying), Some(&record), 0);
-    assert!(reports.next_due(0).is_some());
+    assert!(reports.take_next_due(0).is_some());
     reports.add(UID, status(ConfigStatus::Applied), Some(&record), 1);
-    assert!(reports.next_due(1).is_some());
+    assert!(reports.take_next_due(1).is_some());
 }
 
 #[test]
 fn unchanged_state_is_not_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, health_update(health(true, "")), Some(&record), 0);
-    assert!(reports.next_due(u64::MAX).is_none());
+    assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
 #[test]
@@ -165,27 +173,27 @@ fn change_reverted_while_pending_is_not_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, health_update(health(false, "")), Some(&record), 0);
     reports.add(UID, health_update(health(true, "")), Some(&record), 0);
-    assert!(reports.next_due(u64::MAX).is_none());
+    assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
 #[test]
-fn a_status_is_compared_with_what_is_in_flight() {
+fn status_that_reverts_an_update_in_flight_is_proposed() {
     let (mut reports, record) = (PendingReports::default(), record());
     let mut applied = record;
     applied.config.reported_hash = Some(vec![1]);
     applied.config.status = ConfigStatus::Applied;
     reports.add(UID, status(ConfigStatus::Applying), Some(&applied), 0);
-    assert!(reports.next_due(0).is_some());
+    assert!(reports.take_next_due(0).is_some());
     // The second status reverts the first, which is still in flight.
     reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 1);
     assert!(
-        reports.next_due(1).is_some(),
+        reports.take_next_due(1).is_some(),
         "must not be dropped as unchanged"
     );
     reports.mark_committed(UID);
     reports.mark_committed(UID);
     reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 2);
-    assert!(reports.next_due(u64::MAX).is_none());
+    assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
 #[test]
@@ -198,7 +206,7 @@ fn failure_is_not_hidden_by_the_next_status() {
     ] {
         reports.add(UID, status(reported), Some(&record), 0);
     }
-    let statuses: Vec<_> = std::iter::from_fn(|| reports.next_due(0))
+    let statuses: Vec<_> = std::iter::from_fn(|| reports.take_next_due(0))
         .filter_map(|(_, update)| update.config)
         .map(|config| config.status)
         .collect();
@@ -206,7 +214,7 @@ fn failure_is_not_hidden_by_the_next_status() {
 }
 
 #[test]
-fn the_same_components_hash_keeps_the_list() {
+fn component_list_is_kept_only_if_its_hash_is_unchanged() {
     let (mut reports, record) = (PendingReports::default(), record());
     let components = |hash: u8, list: Option<ampora_raft::ids::BodyHash>| AgentUpdate {
         components_hash: Some(vec![hash]),
@@ -216,28 +224,30 @@ fn the_same_components_hash_keeps_the_list() {
     let list = Some(ampora_raft::ids::BodyHash([7; 32]));
     reports.add(UID, components(1, list), Some(&record), 0);
     reports.add(UID, components(1, None), Some(&record), 0);
-    let (_, update) = reports.next_due(0).expect("due");
+    let (_, update) = reports.take_next_due(0).expect("an update should be due");
     assert_eq!(update.components, list);
     reports.add(UID, components(1, list), Some(&record), 9_000);
     reports.add(UID, components(2, None), Some(&record), 9_000);
-    let (_, update) = reports.next_due(20_000).expect("due");
+    let (_, update) = reports
+        .take_next_due(20_000)
+        .expect("an update should be due");
     assert_eq!(update.components, None);
 }
 
 #[test]
-fn bad_health_is_proposed_before_an_offer_only_if_it_was_reported_before() {
+fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
     let unhealthy = health_update(health(false, "disk full"));
     let offer = AgentUpdate {
         sent_hash: Some(ConfigHash([1; 32])),
         ..AgentUpdate::default()
     };
-    let both = merged(unhealthy.clone(), offer.clone());
+    let both = merge(unhealthy.clone(), offer.clone());
     let proposed = |updates: [&AgentUpdate; 2]| {
         let mut reports = PendingReports::default();
         for update in updates {
             reports.add(UID, update.clone(), Some(&record()), 0);
         }
-        Vec::from_iter(std::iter::from_fn(|| Some(reports.next_due(0)?.1)))
+        Vec::from_iter(std::iter::from_fn(|| Some(reports.take_next_due(0)?.1)))
     };
     assert_eq!(
         proposed([&unhealthy, &offer]),
@@ -248,7 +258,7 @@ fn bad_health_is_proposed_before_an_offer_only_if_it_was_reported_before() {
 
 #[test]
 fn a_recovery_is_urgent_only_after_an_offer() {
-    for (precedes_offer, expected) in [(true, Urgency::Now), (false, Urgency::Deciding)] {
+    for (precedes_offer, expected) in [(true, Urgency::Immediate), (false, Urgency::State)] {
         let mut record = record();
         record.health = Some(Health {
             precedes_offer,

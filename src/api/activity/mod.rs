@@ -1,7 +1,7 @@
 //! `GET /activity`: lists operator changes and fleet events, newest first.
 //!
-//! Both come from the audit chain, which has the same order on every node. Only admins see states
-//! and client addresses. Secrets are redacted for all roles.
+//! Both are read from the audit records, which have the same order on every node. Only admins see client addresses and
+//! the state before and after a change. Secrets are redacted for all roles.
 
 mod spec;
 #[cfg(test)]
@@ -23,7 +23,7 @@ use super::audit::{self, ScanStep};
 use super::extract::{QueryParams, ReadRequest};
 use super::paging::{ListKind, PageRequest};
 use super::problem::Problem;
-use crate::api::extract::time_parameter;
+use crate::api::extract::parse_time_parameter;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
@@ -85,8 +85,9 @@ pub(crate) struct Activity {
     target: Arc<str>,
 }
 
-/// Fleet events, as pairs of the audit action and the activity action.
-const EVENTS: [(&str, &str); 8] = [
+/// The actions that are fleet events rather than operator changes: each name in audit records, and its name in this
+/// list.
+const EVENT_ACTIONS: [(&str, &str); 8] = [
     ("backup.save", "backup.saved"),
     ("group.quarantine", "group.quarantined"),
     ("node.down", "node.down"),
@@ -105,7 +106,7 @@ pub(crate) async fn list(
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
     let since_ms = since
-        .map(|text| time_parameter(text, "/query/since"))
+        .map(|text| parse_time_parameter(text, "/query/since"))
         .transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
     let page = PageRequest::new(ListKind::Activity, query.limit.as_deref(), &filters)?;
@@ -113,15 +114,15 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let is_admin = reader.caller.role == Role::Admin;
     let mut items = Vec::new();
-    let next = audit::walk(&api, &view, (&page, after), |read| {
-        // `/audit` reports unreadable records.
+    let next = audit::scan_page(&api, &view, (&page, after), |read| {
+        // Skip unreadable records; `/audit` reports them.
         let Ok(Some(record)) = read.row else {
             return ScanStep::Skip;
         };
         let since_ms = since_ms.unwrap_or(0);
         if record.at_ms < since_ms {
-            let is_older = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
-            return if is_older {
+            let is_beyond_skew = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
+            return if is_beyond_skew {
                 ScanStep::End
             } else {
                 ScanStep::Skip
@@ -144,14 +145,14 @@ pub(crate) async fn list(
 
 impl Activity {
     fn of(record: &AuditRecord, is_admin: bool) -> Activity {
-        let mut events = EVENTS.iter();
+        let mut events = EVENT_ACTIONS.iter();
         let event = events.find(|(recorded, _)| **recorded == *record.action);
-        let state = |text: &str| {
-            let mut state = audit::state(text);
+        let redacted_state = |text: &str| {
+            let mut state = audit::parse_state(text);
             redact::json(&mut state);
             state
         };
-        let after = state(&record.after);
+        let after = redacted_state(&record.after);
         let message = event.and_then(|_| after["reason"].as_str());
         let message = message.map(str::to_owned);
         Activity {
@@ -161,7 +162,7 @@ impl Activity {
             ),
             actor: event.is_none().then(|| Arc::clone(&record.actor)),
             at: rfc3339(record.at_ms),
-            before: is_admin.then(|| state(&record.before)),
+            before: is_admin.then(|| redacted_state(&record.before)),
             from: is_admin.then(|| Arc::clone(&record.from)),
             id: record.seq.to_string(),
             message,

@@ -29,13 +29,13 @@ async fn actions(app: &TestApp, query: &str) -> Vec<Value> {
         .collect()
 }
 
-async fn put(app: &TestApp, body: &Value) {
+async fn put_group(app: &TestApp, body: &Value) {
     let put = app.write(Method::PUT, "/groups/prod").json(body);
     assert!(put.send().await.status.is_success());
 }
 
 /// Creates a group whose version is quarantined after it failed on the only member.
-async fn quarantined() -> TestApp {
+async fn app_with_quarantine() -> TestApp {
     let app = TestApp::new();
     let level = FEATURE_LEVEL;
     app.apply(Proposal::SetFeatureLevel { level });
@@ -48,12 +48,12 @@ async fn quarantined() -> TestApp {
     let uid = app.agent(1, &[("env", "prod")]);
     let version = app.version("edge", "a: 1\n").await;
     let configuration = json!({"name": "edge"});
-    put(
+    put_group(
         &app,
         &json!({"selector": "api_key=hunter22", "configuration": configuration}),
     )
     .await;
-    put(&app, &json!({"selector": "env=prod"})).await;
+    put_group(&app, &json!({"selector": "env=prod"})).await;
     let hash = version["hash"].as_str().expect("`hash` should be a string");
     app.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
     app
@@ -61,19 +61,22 @@ async fn quarantined() -> TestApp {
 
 #[tokio::test]
 async fn changes_and_events_are_listed_in_one_order() {
-    let app = quarantined().await;
-    let all = [
+    let app = app_with_quarantine().await;
+    let all_actions = [
         "group.quarantined",
         "group.put",
         "group.put",
         "version.create",
     ];
-    assert_eq!(actions(&app, "").await, all);
+    assert_eq!(actions(&app, "").await, all_actions);
     assert_eq!(actions(&app, "?kind=version").await, ["version.create"]);
     assert!(actions(&app, "?kind=vers").await.is_empty());
-    assert_eq!(actions(&app, "?actor=operator").await, &all[1..]);
+    assert_eq!(actions(&app, "?actor=operator").await, &all_actions[1..]);
     assert!(actions(&app, "?actor=rollout").await.is_empty());
-    assert_eq!(actions(&app, "?since=2023-11-14T22:13:20Z").await, all);
+    assert_eq!(
+        actions(&app, "?since=2023-11-14T22:13:20Z").await,
+        all_actions
+    );
     assert!(
         actions(&app, "?since=2023-11-14T22:13:21Z")
             .await
@@ -84,16 +87,16 @@ async fn changes_and_events_are_listed_in_one_order() {
         .as_str()
         .expect("there should be a next page");
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
-    assert_eq!(rest, &all[3..]);
-    let foreign = send_request(&app, "viewer", &format!("?kind=group&continue={next}")).await;
-    foreign.problem(400, "continue_invalid");
-    let bad = send_request(&app, "viewer", "?since=yesterday").await;
-    bad.problem(400, "invalid_parameter");
+    assert_eq!(rest, &all_actions[3..]);
+    let other_filter = send_request(&app, "viewer", &format!("?kind=group&continue={next}")).await;
+    other_filter.problem(400, "continue_invalid");
+    let invalid_time = send_request(&app, "viewer", "?since=yesterday").await;
+    invalid_time.problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
 async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
-    let app = quarantined().await;
+    let app = app_with_quarantine().await;
     for role in ["viewer", "operator", "admin"] {
         let items = items(&app, role, "").await;
         let text = json!(items).to_string();

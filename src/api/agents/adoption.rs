@@ -27,15 +27,17 @@ use crate::view::redact;
 pub(crate) struct Adoption {
     /// The files, in the form in which a version is created.
     files: Vec<AdoptedFile>,
-    /// Settings that the report lacks. The files do not work like the original until they are added.
+    /// Settings that are missing from the agent's report. Until they are added, the files do not behave like the
+    /// original.
     gaps: Vec<String>,
-    /// The environment variables that collectors need, each with the setting whose secret it replaces.
+    /// The environment variables that collectors need, each mapped to the setting whose secret value was replaced by
+    /// it.
     secrets: BTreeMap<String, String>,
     /// Parts that should be reviewed.
     warnings: Vec<String>,
 }
 
-/// A file without secrets.
+/// A file of the draft, with its secrets replaced by environment variables.
 #[derive(Debug, Serialize, ToSchema)]
 struct AdoptedFile {
     body: String,

@@ -1,4 +1,4 @@
-//! Tests of the endpoints that serve reported bodies.
+//! Tests of the endpoints that serve an agent's effective configuration, health tree and components.
 
 use std::sync::Arc;
 
@@ -75,13 +75,13 @@ async fn health_and_components_come_from_their_bodies() {
             ..AgentUpdate::default()
         },
     );
-    let bare = app.get(&format!("/agents/{uid}/health")).await.ok(200);
+    let without_body = app.get(&format!("/agents/{uid}/health")).await.ok(200);
     assert_eq!(
-        bare,
+        without_body,
         json!({"healthy": true, "status": "ok", "last_error": "", "start_time": null, "status_time": null, "components": {}})
     );
-    let bare = app.get(&format!("/agents/{uid}/components")).await.ok(200);
-    assert_eq!(bare, json!({"hash": "0102", "components": null}));
+    let without_body = app.get(&format!("/agents/{uid}/components")).await.ok(200);
+    assert_eq!(without_body, json!({"hash": "0102", "components": null}));
     app.report(
         uid,
         AgentUpdate {
@@ -91,8 +91,11 @@ async fn health_and_components_come_from_their_bodies() {
             ..AgentUpdate::default()
         },
     );
-    let whole = app.get(&format!("/agents/{uid}/health")).await.ok(200);
-    assert_eq!(whole["components"]["p"]["last_error"], "token=[REDACTED]");
-    let whole = app.get(&format!("/agents/{uid}/components")).await.ok(200);
-    assert_eq!(whole["components"], components);
+    let with_body = app.get(&format!("/agents/{uid}/health")).await.ok(200);
+    assert_eq!(
+        with_body["components"]["p"]["last_error"],
+        "token=[REDACTED]"
+    );
+    let with_body = app.get(&format!("/agents/{uid}/components")).await.ok(200);
+    assert_eq!(with_body["components"], components);
 }

@@ -1,4 +1,5 @@
-//! `GET /agents/counts` and `GET /agents/suggestions`.
+//! `GET /agents/counts` counts agents by the values of keys, and `GET /agents/suggestions` completes a partly typed
+//! filter.
 
 use std::collections::BTreeMap;
 
@@ -27,16 +28,17 @@ pub(crate) struct CountsQuery {
     /// At most 8 keys of the filter language, separated by commas.
     #[param(example = "state,config")]
     by: Option<String>,
-    /// Counts each key without the conditions of the filter that concern only this key.
+    /// If true, the counts for a key ignore those conditions of the filter that test only that key.
     facets: Option<bool>,
 }
 
-/// Numbers of agents.
+/// The number of matching agents, in total and by key.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CountsByKey {
     /// The agents that match the whole filter.
     total: usize,
-    /// For each key its 50 most frequent values, and the rest as `others`. Agents without the key are not counted.
+    /// For each key, the counts of its 50 most frequent values. The remaining values are summed as `others`. Agents
+    /// without the key are not counted.
     by: BTreeMap<String, BTreeMap<String, usize>>,
     applied_index: u64,
 }
@@ -70,7 +72,7 @@ pub(crate) struct SuggestionsQuery {
     /// The finished part of the filter. Only matching agents are considered.
     #[param(format = "ampora-selector", max_length = 4096, example = "env=prod")]
     filter: Option<String>,
-    /// The unfinished part: a part of a key or a value, or `KEY=` and a part of a value.
+    /// The text being typed: part of a key, part of a value, or `KEY=` followed by part of a value.
     #[param(example = "region=eu")]
     text: Option<String>,
 }

@@ -8,16 +8,16 @@ use ampora_raft::ids::InstanceUid;
 use crate::live::state::ConfigCondition;
 
 /// Part of the supervisor's error when its collector has exited.
-const EXITED: &str = "exited unexpectedly";
+const EXITED_MARKER: &str = "exited unexpectedly";
 
 /// Part of the supervisor's error when its collector did not become healthy in time.
-const TIMED_OUT: &str = "apply timeout exceeded";
+const TIMEOUT_MARKER: &str = "apply timeout exceeded";
 
 /// The text that precedes the collector's log excerpt in a supervisor's error.
-const LOG_TAIL: &str = "Collector log tail:";
+const LOG_TAIL_MARKER: &str = "Collector log tail:";
 
 /// The hint for errors that do not include the collector's log.
-const COLLECTOR_LOG: &str = "the reason is in the collector's log on the agent's host: `agent.log` in the supervisor's \
+const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the agent's host: `agent.log` in the supervisor's \
     storage directory (`storage.directory`, on Linux /var/lib/otelcol/supervisor); a supervisor with \
     `agent.collector_crash_log_snippet_kib: 4` sends it along";
 
@@ -25,8 +25,8 @@ const COLLECTOR_LOG: &str = "the reason is in the collector's log on the agent's
 pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
     if error.contains(CUT) {
         format!("`ampora agents show {uid} --health` shows all of this error")
-    } else if error.contains(EXITED) && !error.contains(LOG_TAIL) {
-        format!("the collector has exited; {COLLECTOR_LOG}")
+    } else if error.contains(EXITED_MARKER) && !error.contains(LOG_TAIL_MARKER) {
+        format!("the collector has exited; {COLLECTOR_LOG_HINT}")
     } else {
         String::new()
     }
@@ -41,13 +41,15 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
         format!(
             "this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error"
         )
-    } else if error.contains(LOG_TAIL) {
+    } else if error.contains(LOG_TAIL_MARKER) {
         "the collector exited when it started with this configuration; the end of its log is in the error".to_owned()
-    } else if error.contains(EXITED) {
-        format!("the collector exited when it started with this configuration; {COLLECTOR_LOG}")
-    } else if error.contains(TIMED_OUT) {
+    } else if error.contains(EXITED_MARKER) {
         format!(
-            "the collector was not healthy within `agent.config_apply_timeout` of its supervisor; {COLLECTOR_LOG}"
+            "the collector exited when it started with this configuration; {COLLECTOR_LOG_HINT}"
+        )
+    } else if error.contains(TIMEOUT_MARKER) {
+        format!(
+            "the collector was not healthy within `agent.config_apply_timeout` of its supervisor; {COLLECTOR_LOG_HINT}"
         )
     } else {
         format!("the agent refused this configuration: {error}")
@@ -57,12 +59,12 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 
 /// Returns a suggested action, given the agent's reported error and the name of its group.
 pub(super) fn hint(
-    why: ConfigCondition,
+    condition: ConfigCondition,
     uid: InstanceUid,
     error: &str,
     group: &str,
 ) -> Cow<'static, str> {
-    let text = match why {
+    let text = match condition {
         ConfigCondition::Current | ConfigCondition::Unmanaged => "",
         ConfigCondition::NoCapability => {
             "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
@@ -104,10 +106,10 @@ mod tests {
             hint.contains("agent.log") && !hint.contains("refused"),
             "{hint}"
         );
-        let slow = config_hint(UID, "Config apply timeout exceeded");
+        let timeout_hint = config_hint(UID, "Config apply timeout exceeded");
         assert!(
-            slow.contains("config_apply_timeout") && !slow.contains("refused"),
-            "{slow}"
+            timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"),
+            "{timeout_hint}"
         );
         let health = health_hint(UID, "Agent process PID=7 exited unexpectedly, exit code=1.");
         assert!(health.contains("agent.log"), "{health}");

@@ -1,6 +1,7 @@
 //! Finds the failing component of unhealthy agents.
 //!
-//! Health trees are files on the node that received them. They are read on demand, and the results are cached by hash.
+//! A health tree is an agent's report of the health of its nested components. It is stored as a file on the node that
+//! received it. Trees are read on demand, and the results are cached by hash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::api::backend::{Reported, ReportedKind};
+use crate::api::backend::{ReportedBodyRef, ReportedKind};
 use crate::view::redact;
 
 /// The maximum number of cached results. A full cache is emptied.
@@ -34,7 +35,7 @@ pub(crate) struct FaultCache(Mutex<BTreeMap<BodyHash, Option<Arc<str>>>>);
 impl FaultCache {
     /// Returns the failing component of an agent, if its health tree is cached and has an unhealthy component.
     pub(crate) fn get(&self, record: &AgentRecord) -> Option<Arc<str>> {
-        let hash = unhealthy_tree(record)?;
+        let hash = unhealthy_tree_hash(record)?;
         self.0.lock().get(&hash)?.clone()
     }
 
@@ -42,9 +43,9 @@ impl FaultCache {
     pub(crate) fn missing<'a>(
         &self,
         records: impl Iterator<Item = &'a Arc<AgentRecord>>,
-    ) -> Vec<Reported> {
-        let trees =
-            records.filter_map(|record| Some(super::body_ref(record, unhealthy_tree(record)?)));
+    ) -> Vec<ReportedBodyRef> {
+        let trees = records
+            .filter_map(|record| Some(super::body_ref(record, unhealthy_tree_hash(record)?)));
         trees
             .filter(|tree| !self.0.lock().contains_key(&tree.hash))
             .take(READS_MAX)
@@ -52,7 +53,7 @@ impl FaultCache {
     }
 
     /// Loads as many trees as can be read in a short time.
-    pub(crate) async fn load(&self, api: &Api, trees: Vec<Reported>) {
+    pub(crate) async fn load(&self, api: &Api, trees: Vec<ReportedBodyRef>) {
         let reads = stream::iter(trees).for_each_concurrent(CONCURRENT_READS, |tree| async move {
             let Ok(Some(health)) = api.backend.reported_json(ReportedKind::Health, tree).await
             else {
@@ -65,12 +66,12 @@ impl FaultCache {
             }
             cache.insert(tree.hash, component);
         });
-        // The remaining agents are shown without a component.
+        // Agents whose tree was not read in time are returned without a failing component.
         let _ = tokio::time::timeout(READ_TIMEOUT, reads).await;
     }
 }
 
-fn unhealthy_tree(record: &AgentRecord) -> Option<BodyHash> {
+fn unhealthy_tree_hash(record: &AgentRecord) -> Option<BodyHash> {
     record
         .health
         .as_ref()
@@ -78,7 +79,8 @@ fn unhealthy_tree(record: &AgentRecord) -> Option<BodyHash> {
         .body
 }
 
-/// Follows the first unhealthy component of each level. Collectors use `pipeline:traces` and `exporter:otlp` as names.
+/// Names the failing component by descending into the first unhealthy child at each level. Collectors use
+/// `pipeline:traces` and `exporter:otlp` as names.
 fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
     let (mut pipeline, mut component) = (None, None::<&str>);
     while let Some((name, child)) = first_unhealthy(tree) {

@@ -14,7 +14,7 @@ use crate::view::redact;
 /// The maximum number of items in `uids`.
 const UIDS_MAX: usize = 200;
 
-/// Parses a filter. Without one, all agents match.
+/// Parses a filter. If `text` is `None`, all agents match.
 ///
 /// # Errors
 /// 422 if the filter is invalid, and 403 if a viewer names a label whose value is hidden from viewers.
@@ -66,7 +66,7 @@ pub(crate) fn split_list<'a>(
     let items = text.unwrap_or_default().split(',').map(str::trim);
     let items: BTreeSet<_> = items.filter(|item| !item.is_empty()).collect();
     if items.len() > max {
-        return Err(invalid(name, &format!("has at most {max} items")));
+        return Err(invalid_parameter(name, &format!("has at most {max} items")));
     }
     Ok(items)
 }
@@ -77,11 +77,11 @@ pub(crate) fn parse_uids(text: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
         .into_iter()
         .map(InstanceUid::parse_str);
     let uids: Result<_, _> = uids.collect();
-    uids.map_err(|_| invalid("uids", "is a comma-separated list of UUIDs"))
+    uids.map_err(|_| invalid_parameter("uids", "is a comma-separated list of UUIDs"))
 }
 
 /// Returns the error for a query parameter that breaks a rule.
-pub(crate) fn invalid(name: &str, rule: &str) -> Problem {
+pub(crate) fn invalid_parameter(name: &str, rule: &str) -> Problem {
     Problem::at(
         Code::InvalidParameter,
         format!("/query/{name}"),

@@ -1,4 +1,4 @@
-//! `DELETE /agents/{uid}`: forgets an agent that is disconnected.
+//! `DELETE /agents/{uid}`: removes a disconnected agent from the fleet. Its history is retained.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{Outcome, Rejection};
@@ -25,7 +25,7 @@ pub(crate) async fn forget(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let uid = parse_uid(&uid)?;
-    let mut committed = write.propose(&api, proposal(&api, uid)?).await?;
+    let mut committed = write.propose(&api, forget_proposal(&api, uid)?).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
@@ -34,7 +34,7 @@ pub(crate) async fn forget(
             return Ok(StatusCode::NO_CONTENT);
         }
         // Only the first step creates an audit record.
-        let step = proposal(&api, uid)?;
+        let step = forget_proposal(&api, uid)?;
         committed = api.backend.propose(write.step_origin(), step).await?;
         if committed.outcome == Outcome::Rejected(Rejection::UnknownAgent(uid)) {
             return Ok(StatusCode::NO_CONTENT);
@@ -45,11 +45,11 @@ pub(crate) async fn forget(
 
 /// Builds the proposal according to the agent state that the API reports.
 ///
-/// A stale agent is rejected because it may reconnect. An agent that has been silent for too long
-/// counts as disconnected even if its socket is open, so the proposal also ends its session.
-/// Unknown and connected agents are left for `apply` to reject, because it recognizes replayed
-/// idempotency keys.
-fn proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
+/// A stale agent is rejected because it may reconnect. An agent that has been silent for too long counts as
+/// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are
+/// rejected only when the proposal is applied, so that a repeated request with the same idempotency key still gets its
+/// original response.
+fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let record = view.fleet.agent(uid);

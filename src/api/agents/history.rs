@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::parse_uid;
 use crate::api::Api;
-use crate::api::extract::time_parameter;
+use crate::api::extract::parse_time_parameter;
 use crate::api::extract::{PathParams, QueryParams};
 use crate::api::paging::{ListKind, PageRequest};
 use crate::api::problem::{Code, Problem};
@@ -63,7 +63,7 @@ pub(crate) struct HistoryItem {
     node: u64,
     /// The sequence number of the event within its stream.
     seq: u64,
-    /// Identifies the run of the node that recorded the event.
+    /// Identifies the process that recorded the event. A node starts a new stream each time it starts.
     stream: String,
     kind: &'static str,
     /// The event data. Its structure depends on `kind`.
@@ -124,7 +124,7 @@ pub(crate) async fn history(
         .map_err(history_error)?;
     let items = found.page.items;
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
-    // An unreachable store might know the agent, so only a complete result justifies a 404.
+    // An unreachable store might have events of the agent, so only a complete result justifies a 404.
     let is_conclusive = is_empty && found.complete;
     if is_conclusive && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
         let text = format_args!("there is no agent {agent} in the fleet or in history");
@@ -164,7 +164,8 @@ async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
 fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     let time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
-        text.map(|text| time_parameter(text, pointer)).transpose()
+        text.map(|text| parse_time_parameter(text, pointer))
+            .transpose()
     };
     let since = time(&query.since, "/query/since")?;
     let until = time(&query.until, "/query/until")?;

@@ -1,4 +1,5 @@
-//! `/agents/{uid}/labels`: manages the server labels of an agent.
+//! `/agents/{uid}/labels`: manages an agent's server labels, which operators and enrollment tokens set and which
+//! override the labels that the agent reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ use crate::api::reject::outcome_error;
 pub(crate) struct LabelsQuery {
     /// Reports the affected agents without changing anything.
     dry_run: Option<bool>,
-    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    /// Fails the request with 409 `too_many_affected` if more than this number of agents would get another
+    /// configuration.
     max_affected: Option<usize>,
 }
 
@@ -43,7 +45,7 @@ pub(crate) async fn put_labels(
     write: WriteRequest,
 ) -> Result<Json<Agent>, Problem> {
     let labels = validate(write.json()?)?;
-    change(&api, &uid, query, &write, labels).await
+    set_labels(&api, &uid, query, &write, labels).await
 }
 
 /// `DELETE /agents/{uid}/labels`: removes the server labels.
@@ -53,11 +55,11 @@ pub(crate) async fn delete_labels(
     QueryParams(query): QueryParams<LabelsQuery>,
     write: WriteRequest,
 ) -> Result<Json<Agent>, Problem> {
-    change(&api, &uid, query, &write, BTreeMap::new()).await
+    set_labels(&api, &uid, query, &write, BTreeMap::new()).await
 }
 
 /// Proposes the labels and returns the updated agent, or a preview with `dry_run`.
-async fn change(
+async fn set_labels(
     api: &Api,
     uid: &str,
     query: LabelsQuery,
@@ -75,9 +77,9 @@ async fn change(
         let before = api.backend.view();
         let (after, _) = apply_to_copy(api, &before, write.step_origin(), &proposal)?;
         let record = after.fleet.agent(uid);
-        let changes = record.is_some_and(|record| changes(&before.fleet, &after.fleet, record));
+        let is_changed = record.is_some_and(|record| changes(&before.fleet, &after.fleet, record));
         let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));
-        if changes && is_connected && query.max_affected == Some(0) {
+        if is_changed && is_connected && query.max_affected == Some(0) {
             return Err(Problem::at(
                 Code::TooManyAffected,
                 "/query/max_affected",
@@ -85,14 +87,14 @@ async fn change(
             ));
         }
         if dry_run {
-            let mut body = to_body(api, &after, uid)?;
-            let changed = (changes && is_connected).then_some(uid);
+            let mut body = agent_response(api, &after, uid)?;
+            let changed = (is_changed && is_connected).then_some(uid);
             let agents: Vec<InstanceUid> = changed.into_iter().collect();
             body.dry_run = Some(true);
             body.would_change = Some(WouldChange {
                 count: agents.len(),
                 agents,
-                disconnected: usize::from(changes && !is_connected),
+                disconnected: usize::from(is_changed && !is_connected),
             });
             return Ok(Json(body));
         }
@@ -101,10 +103,10 @@ async fn change(
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
-    to_body(api, &api.backend.view(), uid).map(Json)
+    agent_response(api, &api.backend.view(), uid).map(Json)
 }
 
-fn to_body(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
+fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
     let record = super::find(view, &uid.to_string())?;
     Ok(AgentPresenter::new(api, view).agent(&record))
 }
@@ -144,8 +146,9 @@ fn protect_token_labels(
     uid: InstanceUid,
     requested: &BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<(), Problem> {
-    let fixed = view.fleet.token_labels(uid).iter();
-    let changed = fixed.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
+    let token_labels = view.fleet.token_labels(uid).iter();
+    let changed =
+        token_labels.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
     let changed = changed.map(|(key, value)| {
         let detail =
             format!("the agent's enrollment token sets {key}={value}, which cannot be changed");

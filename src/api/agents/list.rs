@@ -1,4 +1,4 @@
-//! `GET /agents`: filtered and sorted pages from the index of agents.
+//! `GET /agents`: lists agents from this node's in-memory index, filtered, sorted and paginated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::filter::{invalid, parse_uids, query_filter, split_list};
+use super::filter::{invalid_parameter, parse_uids, query_filter, split_list};
 use super::past::{self, PastAgentList};
 use super::response::{Agent, AgentPresenter};
 use super::{authorize_selector, parse_selector};
@@ -33,7 +33,8 @@ const LABELS_MAX: usize = 32;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AgentListQuery {
-    /// A selector that may also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `error` and `text`.
+    /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `error` and
+    /// `text`.
     #[param(
         format = "ampora-selector",
         max_length = 4096,
@@ -41,8 +42,10 @@ pub(crate) struct AgentListQuery {
     )]
     filter: Option<String>,
     /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a
-    /// label; with `-` before it in descending order. An agent whose value changes between two pages may be listed twice
-    /// or skipped.
+    /// label.
+    ///
+    /// A leading `-` sorts in descending order. An agent whose value changes between two pages may be listed twice or
+    /// skipped.
     #[param(pattern = "^-?[^-]", example = "-last_change")]
     sort: Option<String>,
     /// At most 200 instance uids, separated by commas.
@@ -79,7 +82,8 @@ pub(crate) struct AgentListQuery {
 }
 
 impl AgentListQuery {
-    /// Returns the parameters that determine the items and their order, with their pointers.
+    /// Returns the parameters that determine the items and their order, each with the JSON pointer that errors use for
+    /// it.
     pub(super) fn criteria(&self) -> [(Option<&str>, &'static str); 8] {
         [
             (self.filter.as_deref(), "/query/filter"),
@@ -116,7 +120,7 @@ pub(crate) struct AgentList {
     total: Option<usize>,
 }
 
-/// An agent, or with `fields=row` its row.
+/// An agent in full, or in its short form if `fields=row` is set.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 enum AgentItem {
@@ -129,7 +133,8 @@ struct Criteria {
     role: Role,
     filter: AgentFilter,
     uids: Option<BTreeSet<InstanceUid>>,
-    /// A selector that cannot be a part of `filter`, because it uses reserved keys as labels.
+    /// A selector that cannot be a part of `filter`, because it refers to labels whose names, such as `state`, have a
+    /// special meaning in filters.
     selector: Option<Selector>,
     /// The search text, in lower case.
     text: Option<String>,
@@ -150,14 +155,14 @@ impl Criteria {
         if let Some(plain) = selector.take_if(|selector| reserved_key(selector).is_none()) {
             filter = filter
                 .and(plain.expr())
-                .map_err(|rule| invalid("selector", &rule))?;
+                .map_err(|rule| invalid_parameter("selector", &rule))?;
         }
         let state = query.state.as_deref().map(|name| {
             let state = AgentState::ALL
                 .iter()
                 .copied()
                 .find(|state| state.as_str() == name);
-            state.ok_or_else(|| invalid("state", "is connected, stale or disconnected"))
+            state.ok_or_else(|| invalid_parameter("state", "is connected, stale or disconnected"))
         });
         let text = query
             .q
@@ -261,14 +266,14 @@ async fn list_current(
 ) -> Result<(PageKeys, AgentList), Problem> {
     let criteria = Criteria::parse(query, role)?;
     let order = Order::parse(query.sort.as_deref().unwrap_or("uid"), role);
-    let order =
-        order.ok_or_else(|| invalid("sort", "is a key such as name, state or -last_change"))?;
+    let order = order
+        .ok_or_else(|| invalid_parameter("sort", "is a key such as name, state or -last_change"))?;
     if query
         .fields
         .as_deref()
         .is_some_and(|fields| fields != "row")
     {
-        return Err(invalid("fields", "can only be `row`"));
+        return Err(invalid_parameter("fields", "can only be `row`"));
     }
     let labels = split_list(query.labels.as_deref(), "labels", LABELS_MAX)?;
     let page = PageRequest::new(
@@ -299,7 +304,7 @@ async fn list_current(
         .iter()
         .map(|agent| Arc::clone(&agent.record))
         .collect();
-    presenter.fetch_last_seen(&records).await;
+    presenter.fetch_live_details(&records).await;
     let items = agents.iter().map(|agent| {
         if query.fields.is_none() {
             let full = presenter.agent_in_state(&agent.record, agent.state);

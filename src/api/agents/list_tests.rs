@@ -20,8 +20,9 @@ fn uid(number: u128) -> InstanceUid {
     InstanceUid::from_u128(number)
 }
 
-/// Returns six agents. Those with `env=prod` should run `edge@1`.
-async fn fleet() -> TestApp {
+/// Creates six agents, of which 1 to 4 should run `edge@1`. Agent 1 has applied it, 2 failed to apply it, 3 is
+/// unhealthy, 4 is disconnected, 5 is stale, and 6 has a label named `state`.
+async fn app_with_agents() -> TestApp {
     let app = TestApp::upgraded(Settings::default());
     for (number, env) in (1..).zip(["prod", "prod", "prod", "prod", "pro"]) {
         app.agent(number, &[("env", env)]);
@@ -44,7 +45,7 @@ async fn fleet() -> TestApp {
 
 #[tokio::test]
 async fn filters_select_by_reserved_keys_and_labels() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     let rollout = app
         .memory
         .view()
@@ -76,11 +77,11 @@ async fn filters_select_by_reserved_keys_and_labels() {
         ("text!=host-1, text=otel", &[2, 3, 4, 5, 6]),
     ];
     for (filter, expected) in cases {
-        assert_eq!(app.filtered(filter).await, expected, "{filter}");
+        assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
     }
-    assert_eq!(app.listed("selector=state%3Dtexas").await, [6]);
+    assert_eq!(app.list_agents("selector=state%3Dtexas").await, [6]);
     assert_eq!(
-        app.listed(&format!("uids={},{},{}", uid(4), uid(9), uid(2)))
+        app.list_agents(&format!("uids={},{},{}", uid(4), uid(9), uid(2)))
             .await,
         [2, 4]
     );
@@ -88,7 +89,7 @@ async fn filters_select_by_reserved_keys_and_labels() {
 
 #[tokio::test]
 async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     for filter in [
         "state!=helthy",
         "config=none",
@@ -115,13 +116,13 @@ async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     put.send().await.problem(422, "reserved_key");
     app.set_group("south", json!({"selector": "reported.state=texas"}))
         .await;
-    assert_eq!(app.filtered("group=south").await, [6]);
+    assert_eq!(app.filter_agents("group=south").await, [6]);
 }
 
 #[tokio::test]
 async fn sorted_pages_list_each_agent_once() {
-    let app = fleet().await;
-    assert_eq!(app.listed("sort=-last_change").await[0], 3);
+    let app = app_with_agents().await;
+    assert_eq!(app.list_agents("sort=-last_change").await[0], 3);
     let description = Description {
         name: "z".repeat(250).into(),
         agent_version: "0.99.0".into(),
@@ -144,7 +145,7 @@ async fn sorted_pages_list_each_agent_once() {
         ("agent_version", [6, 1, 2, 3, 4, 5]),
     ] {
         assert_eq!(
-            app.listed(&format!("sort={sort}")).await,
+            app.list_agents(&format!("sort={sort}")).await,
             expected,
             "{sort}"
         );
@@ -195,7 +196,7 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
 
 #[tokio::test]
 async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     let path = format!(
         "/agents/counts?by=state,env&filter={}",
         encoded("env=prod, state in (healthy, stale)")
@@ -215,6 +216,7 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
     for number in 10..70 {
         app.agent(number, &[("env", &number.to_string())]);
     }
+    // `env` now has 62 values. The 12 that are not among the 50 most frequent have one agent each.
     let many = &app.get("/agents/counts?by=env").await.ok(200)["by"]["env"];
     assert_eq!((&many["prod"], &many["others"]), (&json!(4), &json!(12)));
 }
@@ -250,8 +252,8 @@ async fn suggestions_leave_out_identifying_keys_unless_they_are_named() {
 }
 
 #[tokio::test]
-async fn the_summary_groups_messages_and_links_to_their_agents() {
-    let app = fleet().await;
+async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
+    let app = app_with_agents().await;
     for number in 7..10 {
         let error = format!(
             "dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s",
@@ -265,7 +267,7 @@ async fn the_summary_groups_messages_and_links_to_their_agents() {
     assert_eq!(summary["config"]["unmanaged"], 5);
     let mut found = Vec::new();
     for concern in summary["attention"].as_array().unwrap() {
-        let agents = app.filtered(concern["filter"].as_str().unwrap()).await;
+        let agents = app.filter_agents(concern["filter"].as_str().unwrap()).await;
         assert_eq!(concern["agents"], agents.len());
         found.push(json!([concern["code"], agents, concern["groups"]]));
     }
@@ -280,12 +282,12 @@ async fn the_summary_groups_messages_and_links_to_their_agents() {
 
 #[tokio::test]
 async fn silence_reports_from_an_earlier_session_are_ignored() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     let old = app.report_silence(uid(5), true);
-    assert_eq!(app.filtered("state=disconnected").await, [4, 5]);
+    assert_eq!(app.filter_agents("state=disconnected").await, [4, 5]);
     app.release(uid(5), ReleaseReason::Lost);
     app.agent(5, &[]);
-    assert_eq!(app.filtered("state!=connected").await, [4]);
+    assert_eq!(app.filter_agents("state!=connected").await, [4]);
     let new = app.report_silence(uid(5), false);
     for (note, stale) in [
         (SilenceNote::Silent(old), 1),
@@ -293,15 +295,19 @@ async fn silence_reports_from_an_earlier_session_are_ignored() {
         (SilenceNote::Ended(new.fence), 0),
     ] {
         app.apply(Proposal::NoteSilence(vec![(uid(5), note)]));
-        assert_eq!(app.filtered("state=stale").await.len(), stale, "{note:?}");
+        assert_eq!(
+            app.filter_agents("state=stale").await.len(),
+            stale,
+            "{note:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     app.release(uid(1), ReleaseReason::Drained);
-    assert_eq!(app.filtered("state=stale").await, [1, 5]);
+    assert_eq!(app.filter_agents("state=stale").await, [1, 5]);
     app.advance_fleet_time(10_000);
     app.apply(Proposal::LeaveNode {
         node: NodeId(1),
@@ -309,7 +315,7 @@ async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
     });
     for (ms, stale) in [(0, 5), (29_000, 5), (1_000, 4), (10_000, 0)] {
         app.advance_fleet_time(ms);
-        assert_eq!(app.filtered("state=stale").await.len(), stale, "{ms}");
+        assert_eq!(app.filter_agents("state=stale").await.len(), stale, "{ms}");
     }
 }
 
@@ -356,7 +362,7 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
 
 #[tokio::test]
 async fn an_updated_index_equals_a_rebuilt_one() {
-    let app = fleet().await;
+    let app = app_with_agents().await;
     app.version("edge", "a: 2\n").await;
     let mut rng = StdRng::seed_from_u64(16);
     for step in 0..400 {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::api::backend::Now;
 use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
-async fn put(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
+async fn put_labels(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
     let path = format!("/agents/{uid}/labels{query}");
     app.write(Method::PUT, &path).json(labels).send().await
 }
@@ -21,7 +21,7 @@ async fn forget(app: &TestApp, uid: InstanceUid, key: &str) -> TestResponse {
 }
 
 /// Creates a group for `env=prod` with a configuration.
-async fn group(app: &TestApp) {
+async fn create_prod_group(app: &TestApp) {
     app.version("edge", "a: 1\n").await;
     let body =
         json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
@@ -33,9 +33,9 @@ async fn group(app: &TestApp) {
 async fn server_labels_are_replaced_and_override_reported_labels() {
     let app = TestApp::new();
     let uid = app.agent(1, &[("env", "dev"), ("zone", "a")]);
-    group(&app).await;
+    create_prod_group(&app).await;
     let labels = json!({"env": "prod", "team": "core"});
-    let agent = put(&app, uid, "", &labels).await.ok(200);
+    let agent = put_labels(&app, uid, "", &labels).await.ok(200);
     assert_eq!(agent["server_labels"], labels);
     assert_eq!(
         agent["labels"]["env"], "dev",
@@ -45,7 +45,7 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
         (&agent["group"], &agent["config"]["desired"]["name"]),
         (&json!("prod"), &json!("edge"))
     );
-    let found = |selector: &'static str| {
+    let count_matching = |selector: &'static str| {
         let app = &app;
         async move {
             let list = app
@@ -55,11 +55,13 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
             list["items"].as_array().unwrap().len()
         }
     };
-    assert_eq!(found("env=prod").await, 1);
-    assert_eq!(found("env=dev").await, 0);
-    assert_eq!(found("reported.env=dev").await, 1);
-    assert_eq!(found("server.team=core").await, 1);
-    let agent = put(&app, uid, "", &json!({"team": "edge"})).await.ok(200);
+    assert_eq!(count_matching("env=prod").await, 1);
+    assert_eq!(count_matching("env=dev").await, 0);
+    assert_eq!(count_matching("reported.env=dev").await, 1);
+    assert_eq!(count_matching("server.team=core").await, 1);
+    let agent = put_labels(&app, uid, "", &json!({"team": "edge"}))
+        .await
+        .ok(200);
     assert_eq!(
         agent["server_labels"],
         json!({"team": "edge"}),
@@ -70,7 +72,7 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     let agent = app.write(Method::DELETE, &path).send().await.ok(200);
     assert_eq!(agent["server_labels"], json!({}));
     let unknown = InstanceUid::from_u128(9);
-    put(&app, unknown, "", &labels)
+    put_labels(&app, unknown, "", &labels)
         .await
         .problem(404, "agent_not_found");
     app.request(Method::PUT, &format!("/api/v1{path}"))
@@ -86,7 +88,7 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     let (long_key, long) = ("k".repeat(65), "v".repeat(129));
-    let bad = [
+    let invalid_labels = [
         ("", "v"),
         ("-a", "v"),
         ("a b", "v"),
@@ -100,24 +102,24 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
         ("a", "x\ny"),
         ("a", &long),
     ];
-    for (key, value) in bad {
-        let problem = put(&app, uid, "", &json!({key: value})).await;
+    for (key, value) in invalid_labels {
+        let problem = put_labels(&app, uid, "", &json!({key: value})).await;
         let problem = problem.problem(422, "validation_failed");
         assert_eq!(problem["errors"][0]["pointer"], format!("/{key}"));
     }
-    let problem = put(&app, uid, "", &json!({"a/b": "\u{7}"})).await;
+    let problem = put_labels(&app, uid, "", &json!({"a/b": "\u{7}"})).await;
     assert_eq!(
         problem.problem(422, "validation_failed")["errors"][0]["pointer"],
         "/a~1b"
     );
     let many: serde_json::Map<_, _> = (0..33).map(|n| (format!("k{n}"), json!(""))).collect();
-    put(&app, uid, "", &Value::Object(many))
+    put_labels(&app, uid, "", &Value::Object(many))
         .await
         .problem(422, "validation_failed");
     let too_large: serde_json::Map<_, _> = (0..5)
         .map(|n| (format!("k{n}"), json!("v".repeat(101))))
         .collect();
-    put(&app, uid, "", &Value::Object(too_large))
+    put_labels(&app, uid, "", &Value::Object(too_large))
         .await
         .problem(422, "validation_failed");
     for shape in [
@@ -126,7 +128,7 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
         json!([["a", "b"]]),
         json!("a"),
     ] {
-        put(&app, uid, "", &shape)
+        put_labels(&app, uid, "", &shape)
             .await
             .problem(422, "validation_failed");
     }
@@ -134,7 +136,7 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
     assert_eq!(agent["server_labels"], json!({}), "no label was applied");
     let valid = json!({"a.b/c_d-e": "", "0": "grün"});
     assert_eq!(
-        put(&app, uid, "", &valid).await.ok(200)["server_labels"],
+        put_labels(&app, uid, "", &valid).await.ok(200)["server_labels"],
         valid
     );
 }
@@ -143,10 +145,10 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
 async fn token_labels_are_preserved_and_listed_separately() {
     let app = TestApp::new();
     let uid = app.agent(1, &[("env", "dev")]);
-    let fixed = json!({"env": "prod"});
+    let token_labels_json = json!({"env": "prod"});
     app.enroll(uid, &[("env", "prod")]);
     for query in ["", "?dry_run=true"] {
-        let refused = put(&app, uid, query, &json!({"env": "dev", "team": "core"})).await;
+        let refused = put_labels(&app, uid, query, &json!({"env": "dev", "team": "core"})).await;
         let refused = refused.problem(422, "validation_failed");
         assert_eq!(refused["errors"][0]["pointer"], "/env");
     }
@@ -155,13 +157,13 @@ async fn token_labels_are_preserved_and_listed_separately() {
             json!({"team": "core"}),
             json!({"env": "prod", "team": "core"}),
         ),
-        (json!({"env": "prod"}), fixed.clone()),
-        (json!({}), fixed.clone()),
+        (json!({"env": "prod"}), token_labels_json.clone()),
+        (json!({}), token_labels_json.clone()),
     ] {
-        let agent = put(&app, uid, "", &requested).await.ok(200);
+        let agent = put_labels(&app, uid, "", &requested).await.ok(200);
         assert_eq!(
             (&agent["server_labels"], &agent["token_labels"]),
-            (&expected, &fixed)
+            (&expected, &token_labels_json)
         );
     }
 }
@@ -170,9 +172,9 @@ async fn token_labels_are_preserved_and_listed_separately() {
 async fn dry_run_reports_whether_the_agent_would_change() {
     let app = TestApp::new();
     let uid = app.agent(1, &[("env", "dev")]);
-    group(&app).await;
+    create_prod_group(&app).await;
     let prod = json!({"env": "prod"});
-    let dry_run = put(&app, uid, "?dry_run=true", &prod).await.ok(200);
+    let dry_run = put_labels(&app, uid, "?dry_run=true", &prod).await.ok(200);
     assert_eq!(
         (&dry_run["dry_run"], &dry_run["group"]),
         (&json!(true), &json!("prod"))
@@ -181,12 +183,12 @@ async fn dry_run_reports_whether_the_agent_would_change() {
         dry_run["would_change"],
         json!({"count": 1, "agents": [uid], "disconnected": 0})
     );
-    put(&app, uid, "?max_affected=0", &prod)
+    put_labels(&app, uid, "?max_affected=0", &prod)
         .await
         .problem(409, "too_many_affected");
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "nothing was proposed");
-    let dry_run = put(
+    let dry_run = put_labels(
         &app,
         uid,
         "?dry_run=true&max_affected=0",
@@ -194,12 +196,16 @@ async fn dry_run_reports_whether_the_agent_would_change() {
     )
     .await;
     assert_eq!(dry_run.ok(200)["would_change"]["count"], 0);
-    put(&app, uid, "?max_affected=1", &prod).await.ok(200);
-    put(&app, uid, "?max_affected=0", &prod).await.ok(200);
-    put(&app, uid, "?max_affected=-1", &prod)
+    put_labels(&app, uid, "?max_affected=1", &prod)
+        .await
+        .ok(200);
+    put_labels(&app, uid, "?max_affected=0", &prod)
+        .await
+        .ok(200);
+    put_labels(&app, uid, "?max_affected=-1", &prod)
         .await
         .problem(400, "invalid_parameter");
-    put(&app, uid, "?dryrun=true", &prod)
+    put_labels(&app, uid, "?dryrun=true", &prod)
         .await
         .problem(400, "invalid_parameter");
 }
@@ -225,8 +231,8 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
         wall_ms: WALL_MS,
         fleet_ms: 100_000,
     });
-    let gone = forget(&app, uid, "c").await;
-    assert_eq!((gone.status.as_u16(), gone.body.len()), (204, 0));
+    let forgotten = forget(&app, uid, "c").await;
+    assert_eq!((forgotten.status.as_u16(), forgotten.body.len()), (204, 0));
     app.get(&format!("/agents/{uid}"))
         .await
         .problem(404, "agent_not_found");
@@ -236,8 +242,8 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
     forget(&app, uid, "d").await.problem(404, "agent_not_found");
     app.agent(1, &[]);
-    let again = forget(&app, uid, "c").await;
-    assert_eq!(again.status, 204, "a replay returns the original response");
+    let replay = forget(&app, uid, "c").await;
+    assert_eq!(replay.status, 204, "a replay returns the original response");
     app.get(&format!("/agents/{uid}")).await.ok(200);
 }
 
@@ -255,14 +261,15 @@ async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
 async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
-    for part in 0..600 {
+    // One log entry ends about 250 deliveries, so 600 of them need several entries.
+    for number in 0..600 {
         let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let response = app
             .write(Method::POST, "/dispatches")
             .json(&restart)
             .send()
             .await;
-        assert_eq!(response.status, 202, "{part}");
+        assert_eq!(response.status, 202, "{number}");
     }
     app.release(uid, ReleaseReason::Lost);
     assert_eq!(forget(&app, uid, "a").await.status, 204);
@@ -283,8 +290,12 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
 async fn changes_to_agents_are_audited() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
-    put(&app, uid, "", &json!({"team": "core"})).await.ok(200);
-    put(&app, uid, "?dry_run=true", &json!({})).await.ok(200);
+    put_labels(&app, uid, "", &json!({"team": "core"}))
+        .await
+        .ok(200);
+    put_labels(&app, uid, "?dry_run=true", &json!({}))
+        .await
+        .ok(200);
     app.release(uid, ReleaseReason::Lost);
     assert_eq!(forget(&app, uid, "a").await.status, 204);
     let path = "/api/v1/audit";
@@ -295,7 +306,7 @@ async fn changes_to_agents_are_audited() {
         .await
         .ok(200);
     let records = audit["items"].as_array().unwrap();
-    let done: Vec<_> = records
+    let actions: Vec<_> = records
         .iter()
         .map(|record| {
             (
@@ -305,7 +316,7 @@ async fn changes_to_agents_are_audited() {
         })
         .collect();
     assert_eq!(
-        done,
+        actions,
         [("agent.forget", "operator"), ("agent.label", "operator")]
     );
     assert!(

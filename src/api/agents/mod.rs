@@ -44,14 +44,14 @@ pub(crate) use spec::operations;
 use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, RawAccess};
 use self::response::Agent;
 use super::Api;
-use super::backend::{Reported, ReportedKind, View};
+use super::backend::{ReportedBodyRef, ReportedKind, View};
 use super::extract::{PathParams, QueryParams, ReadRequest};
 use super::problem::{Code, Problem, ProblemDetail};
 use super::reject::read_error;
 use crate::tasks::heavy;
 use crate::view::redact;
 
-/// Number of records to scan before yielding, which takes a few hundred microseconds.
+/// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
 pub(crate) const STRIDE: usize = 1024;
 
 /// Parses a selector in a request.
@@ -70,7 +70,7 @@ pub(crate) fn parse_selector(text: &str, pointer: &str) -> Result<Selector, Prob
     })
 }
 
-/// Prevents viewers from selecting by redacted labels, whose values glob patterns would reveal
+/// Prevents viewers from selecting by redacted labels. With glob patterns, a viewer could otherwise guess their values
 /// character by character.
 ///
 /// # Errors
@@ -116,14 +116,14 @@ pub(crate) async fn show(
     let record = find(&view, &uid)?;
     let mut presenter = AgentPresenter::new(&api, &view);
     presenter
-        .fetch_last_seen(std::slice::from_ref(&record))
+        .fetch_live_details(std::slice::from_ref(&record))
         .await;
     Ok(Json(
         presenter.agent(&record).redacted_for(reader.caller.role),
     ))
 }
 
-fn raw_read(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
+fn raw_read_note(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
     NoteRead {
         agent: record.uid,
         body,
@@ -131,9 +131,9 @@ fn raw_read(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> Note
     }
 }
 
-/// Returns a reference to a reported body on the agent's home node.
-pub(crate) fn body_ref(record: &AgentRecord, hash: BodyHash) -> Reported {
-    Reported {
+/// Returns a reference to a reported body on the agent's home node, which is the node that stores its bodies.
+pub(crate) fn body_ref(record: &AgentRecord, hash: BodyHash) -> ReportedBodyRef {
+    ReportedBodyRef {
         hash,
         home: record.home,
     }
@@ -167,7 +167,7 @@ pub(crate) async fn effective_config(
     let hash = record
         .effective
         .ok_or_else(|| not_reported("an effective configuration"))?;
-    let read = raw_read(&record, RawBody::EffectiveConfig, Some(hash));
+    let read = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
     raw.audit(&api, &reader, read).await?;
     let files = api
         .backend
@@ -206,10 +206,10 @@ async fn from_history(
 }
 
 /// Returns a reported body as JSON, redacted unless `raw` is set, and whether it was truncated.
-async fn reported(
+async fn read_reported_json(
     api: &Api,
     kind: ReportedKind,
-    body: Reported,
+    body: ReportedBodyRef,
     raw: RawAccess,
 ) -> Result<(Value, bool), Problem> {
     let mut value = api
@@ -239,12 +239,13 @@ pub(crate) async fn health(
         .health
         .as_ref()
         .ok_or_else(|| not_reported("its health"))?;
-    let read = raw_read(&record, RawBody::Health, health.body);
+    let read = raw_read_note(&record, RawBody::Health, health.body);
     raw.audit(&api, &reader, read).await?;
     let value = match health.body {
         Some(hash) => {
             let body = body_ref(&record, hash);
-            let (mut tree, is_truncated) = reported(&api, ReportedKind::Health, body, raw).await?;
+            let (mut tree, is_truncated) =
+                read_reported_json(&api, ReportedKind::Health, body, raw).await?;
             if is_truncated {
                 tree["truncated"] = true.into();
             }
@@ -276,11 +277,11 @@ pub(crate) async fn components(
     if record.components_hash.is_none() && record.components.is_none() {
         return Err(not_reported("its components"));
     }
-    let read = raw_read(&record, RawBody::Components, record.components);
+    let read = raw_read_note(&record, RawBody::Components, record.components);
     raw.audit(&api, &reader, read).await?;
     let (components, is_truncated) = match record.components {
         Some(hash) => {
-            reported(&api, ReportedKind::Components, body_ref(&record, hash), raw).await?
+            read_reported_json(&api, ReportedKind::Components, body_ref(&record, hash), raw).await?
         }
         None => (Value::Null, false),
     };

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use super::history::history_error;
 use super::list::AgentListQuery;
 use crate::api::Api;
-use crate::api::extract::time_parameter;
+use crate::api::extract::parse_time_parameter;
 use crate::api::paging::{ListKind, PageRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::read_error;
@@ -119,7 +119,7 @@ pub(super) async fn list(
     query: &AgentListQuery,
     at: &str,
 ) -> Result<PastAgentList, Problem> {
-    let at_ms = time_parameter(at, "/query/at")?;
+    let at_ms = parse_time_parameter(at, "/query/at")?;
     for (value, pointer) in query.criteria() {
         if value.is_some() {
             let text = "filters cannot be combined with `at`";

@@ -1,4 +1,5 @@
-//! Response types of reported bodies, and audited access to their unredacted form for admins.
+//! Response types for an agent's effective configuration, health tree and components. Admins may read these without
+//! redaction (raw), which is audited.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -49,7 +49,7 @@ pub(crate) struct Agent {
     /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
     capabilities: Vec<String>,
     custom_capabilities: Vec<Arc<str>>,
-    /// Whether the list exceeded the size limit. Omitted capabilities can still receive messages.
+    /// Whether the list exceeded the size limit. Messages can still be sent for capabilities that were omitted.
     custom_capabilities_truncated: bool,
     health: Option<AgentHealth>,
     config: AgentConfig,
@@ -137,8 +137,8 @@ impl<'a> AgentPresenter<'a> {
         }
     }
 
-    /// Fetches the last-seen times and failing components of these agents, which are not in the log.
-    pub(crate) async fn fetch_last_seen(&mut self, records: &[Arc<AgentRecord>]) {
+    /// Fetches the data about these agents that is not replicated: their last-seen times and failing components.
+    pub(crate) async fn fetch_live_details(&mut self, records: &[Arc<AgentRecord>]) {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
             let session = self.view.fleet.valid_session(record);
@@ -163,7 +163,7 @@ impl<'a> AgentPresenter<'a> {
     /// Returns the time of the agent's last message, and whether it is exact.
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
         let local = self.presence(record).map(|presence| presence.last_seen_ms);
-        let elsewhere = self
+        let remote_ms = self
             .remote_last_seen
             .get(&record.uid)
             .map(|remote| remote.last_seen_ms);
@@ -171,7 +171,7 @@ impl<'a> AgentPresenter<'a> {
             record.session.is_none() && released.reason != ReleaseReason::OwnerDied
         });
         let exact = local
-            .or(elsewhere)
+            .or(remote_ms)
             .or(released.map(|released| released.wall_ms));
         (
             rfc3339(exact.unwrap_or(record.last_change_ms)),
@@ -208,11 +208,11 @@ impl<'a> AgentPresenter<'a> {
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
             labels: description
-                .whole()
+                .intact_labels()
                 .map(|label| (label.key.clone(), label.value.clone()))
                 .collect(),
             labels_truncated: description.truncated,
-            labels_cut: description.cut().cloned().collect(),
+            labels_cut: description.cut_keys().cloned().collect(),
             server_labels: record.server_labels.iter().cloned().collect(),
             token_labels: self.token_labels(record),
             capabilities: capability_names(record.capabilities),
@@ -254,19 +254,19 @@ impl<'a> AgentPresenter<'a> {
         let why = ConfigCondition::of(record, &desired, &self.view.fleet, state);
         let group = desired.group.as_ref().map_or("", |group| &*group.name);
         let error = redact::shared(&record.config.error);
-        let concerns_desired =
+        let is_error_for_desired =
             version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
         AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
             desired: version.map(DesiredVersion::of),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
-            // After a rollback or crash, the failure outranks the agent's latest status.
+            // After a rollback or crash, report the failure instead of the agent's latest status.
             status: status_name(if why == ConfigCondition::Failed {
                 ConfigStatus::Failed
             } else {
                 record.config.status
             }),
-            error: if concerns_desired {
+            error: if is_error_for_desired {
                 Arc::clone(&error)
             } else {
                 Arc::from("")
@@ -307,7 +307,8 @@ fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc
 }
 
 impl Agent {
-    /// Redacts the agent for viewers. Operators see unredacted labels because they write them back.
+    /// Redacts the agent for viewers. Operators see unredacted labels because they edit labels and would otherwise save
+    /// the redacted text.
     pub(super) fn redacted_for(self, role: Role) -> Agent {
         if role > Role::Viewer {
             return self;

@@ -35,19 +35,19 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get("/api/v1/agents/{uid}", "show_agent", "Get an agent")
             .response::<Agent>(200, "The agent")
             .errors(&[Code::AgentNotFound, Code::InvalidParameter]),
-        body(
+        body_operation(
             "/api/v1/agents/{uid}/effective-config",
             "show_effective_config",
             "Get the effective configuration of an agent",
         )
         .response::<EffectiveConfig>(200, "The reported files"),
-        body(
+        body_operation(
             "/api/v1/agents/{uid}/health",
             "show_agent_health",
             "Get the health of an agent and its components",
         )
         .response::<HealthTree>(200, "The health tree"),
-        body(
+        body_operation(
             "/api/v1/agents/{uid}/components",
             "show_components",
             "Get the available components of an agent",
@@ -93,7 +93,7 @@ fn write_operations() -> Vec<Operation> {
             Code::AgentNotFound,
             Code::InvalidParameter,
         ]),
-        labels(
+        labels_operation(
             Method::PUT,
             "put_labels",
             "Replace the server labels of an agent",
@@ -104,7 +104,7 @@ fn write_operations() -> Vec<Operation> {
              control characters. Labels from the enrollment token are preserved.",
         )
         .json_body::<BTreeMap<String, String>>(&json!({"team": "core"})),
-        labels(
+        labels_operation(
             Method::DELETE,
             "delete_labels",
             "Remove the server labels of an agent",
@@ -113,7 +113,7 @@ fn write_operations() -> Vec<Operation> {
 }
 
 /// Describes an operation that changes server labels.
-fn labels(method: Method, id: &'static str, summary: &'static str) -> Operation {
+fn labels_operation(method: Method, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(method, "/api/v1/agents/{uid}/labels", id, summary)
         .query::<LabelsQuery>()
         .response::<Agent>(200, "The updated agent, or a preview with `dry_run`")
@@ -121,7 +121,7 @@ fn labels(method: Method, id: &'static str, summary: &'static str) -> Operation 
 }
 
 /// Describes an operation that reads a reported body.
-fn body(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
+fn body_operation(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::get(path, id, summary)
         .description(RAW_DESCRIPTION)
         .query::<BodyQuery>()

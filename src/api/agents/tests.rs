@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::failure::hint;
 use crate::api::backend::{NodeHealth, SubsystemHealth};
-use crate::api::testing::{CAPABLE, TestApp};
-use crate::live::state::{AgentState, ConfigCondition as Why, StateContext};
+use crate::api::testing::{CAPABILITIES, TestApp};
+use crate::live::state::{AgentState, ConfigCondition as Condition, StateContext};
 
 const CONTEXT: StateContext = StateContext {
     fleet_ms: 500_000,
@@ -36,6 +36,7 @@ fn record() -> AgentRecord {
 #[test]
 fn released_agent_is_stale_only_after_a_drain() {
     let mut record = record();
+    // The current time is 500 000 ms, and a drained agent stays stale for 40 seconds.
     for (reason, at_ms, expected) in [
         (ReleaseReason::Goodbye, 500_000, AgentState::Disconnected),
         (ReleaseReason::Lost, 500_000, AgentState::Disconnected),
@@ -56,9 +57,11 @@ fn released_agent_is_stale_only_after_a_drain() {
 
 #[test]
 fn drift_follows_the_latest_status_report() {
+    use Condition::{Applying, Current, Failed, NoCapability, Offline};
+
     let wanted = ConfigHash([1; 32]);
     let other = vec![2; 32];
-    let same = vec![1; 32];
+    let wanted_bytes = vec![1; 32];
     let reported = |hash: &[u8], status| ConfigState {
         reported_hash: Some(hash.to_vec()),
         status,
@@ -72,10 +75,11 @@ fn drift_follows_the_latest_status_report() {
         sent_hash: Some(wanted),
         ..ConfigState::default()
     };
-    let silent = ConfigState::default;
-    let no_status = CAPABLE & !0x1000;
+    let unreported = ConfigState::default;
+    // Without the capability `ReportsRemoteConfig`.
+    let no_status = CAPABILITIES & !0x1000;
     let connected = AgentState::Connected;
-    let check = |capabilities, config, state, drifted, why| {
+    let assert_condition = |capabilities, config, state, drifted, why| {
         let mut record = record();
         record.capabilities = capabilities;
         record.config = config;
@@ -87,32 +91,37 @@ fn drift_follows_the_latest_status_report() {
                 hash: wanted,
             }),
         };
-        let (fleet, nothing) = (Fleet::default(), Desired::default());
-        let found = Why::of(&record, &desired, &fleet, state);
+        let (fleet, unassigned) = (Fleet::default(), Desired::default());
+        let found = Condition::of(&record, &desired, &fleet, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
-        let without = Why::of(&record, &nothing, &fleet, state);
-        assert_eq!(without, Why::Unmanaged);
+        let unassigned_condition = Condition::of(&record, &unassigned, &fleet, state);
+        assert_eq!(unassigned_condition, Condition::Unmanaged);
         assert_eq!(
-            found == Why::Current,
+            found == Condition::Current,
             hint(found, record.uid, "", "g").is_empty()
         );
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
-    let applying = reported(&same, ConfigStatus::Applying);
-    check(CAPABLE, applied(&same), connected, false, Why::Current);
-    check(CAPABLE, applying, connected, true, Why::Applying);
-    check(CAPABLE, applied(&other), connected, true, Why::Applying);
-    check(CAPABLE, silent(), connected, true, Why::Applying);
-    check(CAPABLE, silent(), AgentState::Stale, true, Why::Offline);
-    let gone = AgentState::Disconnected;
-    check(CAPABLE, silent(), gone, true, Why::Offline);
-    check(CAPABLE, failed.clone(), connected, true, Why::Failed);
-    check(CAPABLE, failed, gone, true, Why::Failed);
-    let incapable = CAPABLE & !0x2;
-    check(incapable, silent(), connected, false, Why::NoCapability);
-    check(no_status, sent.clone(), connected, false, Why::Current);
-    check(no_status, silent(), connected, true, Why::Applying);
-    check(CAPABLE, sent, connected, true, Why::Applying);
+    let applying = reported(&wanted_bytes, ConfigStatus::Applying);
+    let (all, gone) = (CAPABILITIES, AgentState::Disconnected);
+    // Without the capability `AcceptsRemoteConfig`.
+    let incapable = CAPABILITIES & !0x2;
+    for (capabilities, config, state, is_drifted, expected) in [
+        (all, applied(&wanted_bytes), connected, false, Current),
+        (all, applying, connected, true, Applying),
+        (all, applied(&other), connected, true, Applying),
+        (all, unreported(), connected, true, Applying),
+        (all, unreported(), AgentState::Stale, true, Offline),
+        (all, unreported(), gone, true, Offline),
+        (all, failed.clone(), connected, true, Failed),
+        (all, failed, gone, true, Failed),
+        (incapable, unreported(), connected, false, NoCapability),
+        (no_status, sent.clone(), connected, false, Current),
+        (no_status, unreported(), connected, true, Applying),
+        (all, sent, connected, true, Applying),
+    ] {
+        assert_condition(capabilities, config, state, is_drifted, expected);
+    }
 }
 
 /// Returns the report of an unhealthy agent.
@@ -138,7 +147,7 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
 }
 
 #[tokio::test]
-async fn an_agent_is_shown_with_every_field_of_the_contract() {
+async fn agent_response_has_every_documented_field() {
     let app = TestApp::new();
     let uid = app.agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
     let hash = app.version("edge", "a: 1\n").await["hash"]
@@ -213,7 +222,7 @@ async fn agents_of_the_previous_epoch_are_stale_during_startup() {
     let uid = app.agent(1, &[]);
     app.clear_presence(uid);
     for (started, state) in [(false, "stale"), (true, "connected")] {
-        app.health(NodeHealth {
+        app.set_health(NodeHealth {
             started,
             raft: SubsystemHealth::ok(),
             storage: SubsystemHealth::ok(),

@@ -58,20 +58,25 @@ mod tests {
     #[test]
     fn only_large_trees_are_truncated() {
         let component = json!({"healthy": true, "status": "x".repeat(1_000), "components": {"a": {"components": {}}}});
-        let many = |count: usize| -> Value {
+        let tree_with = |count: usize| -> Value {
             let names = (0..count).map(|n| (n.to_string(), component.clone()));
             json!({"healthy": true, "components": names.collect::<Map<_, _>>()})
         };
-        let (mut small, mut large) = (many(10), many(5_000));
-        assert!(!truncate(&mut small) && small == many(10));
+        let (mut small, mut large) = (tree_with(10), tree_with(5_000));
+        assert!(!truncate(&mut small) && small == tree_with(10));
         assert!(truncate(&mut large));
-        let left = large["components"].as_object().unwrap();
-        assert!((500..1_100).contains(&left.len()), "{}", left.len());
+        let remaining = large["components"].as_object().unwrap();
         assert!(
-            left.values()
-                .all(|one| one["healthy"] == true && one["components"].is_object())
+            (500..1_100).contains(&remaining.len()),
+            "{}",
+            remaining.len()
         );
-        let mut kinds = json!({"receivers": many(5_000)});
+        assert!(
+            remaining
+                .values()
+                .all(|child| child["healthy"] == true && child["components"].is_object())
+        );
+        let mut kinds = json!({"receivers": tree_with(5_000)});
         assert!(truncate(&mut kinds) && kinds["receivers"]["components"].is_object());
     }
 }

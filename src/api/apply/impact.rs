@@ -1,4 +1,5 @@
-//! Finds the agents that a plan affects, and orders the changes to avoid intermediate configurations.
+//! Finds the agents that a plan affects, and orders the changes so that no agent briefly gets a configuration that it
+//! should not run.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,9 +48,9 @@ impl Impact {
 
     /// Numbers the groups in the order in which they should be changed.
     ///
-    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would move
-    /// to a third group for a moment, and restart with its configuration. Apart from that, groups
-    /// are ordered by precedence. Groups that exchange agents have no safe order.
+    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would move to a
+    /// third group for a moment, and restart with its configuration. Apart from that, groups are ordered by precedence.
+    /// If two groups each gain agents from the other, no order is safe.
     pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {
         let mut groups: Vec<_> = after.groups(None).collect();
         groups.sort_by_key(|group| precedence(group));
@@ -72,7 +73,8 @@ impl Impact {
     }
 }
 
-/// The sort key that puts the group with the highest precedence first. Ties rely on the input being in name order.
+/// The sort key that puts the group with the highest precedence first. Ties are decided by name, so the input must be
+/// in name order and the sort must be stable.
 pub(super) fn precedence(group: &Group) -> (Reverse<i32>, bool) {
     (Reverse(group.priority), group.selector.source.trim() == "*")
 }

@@ -33,8 +33,9 @@ use super::{Api, idempotency};
 
 pub(super) const PATH: &str = "/api/v1/apply";
 
-/// The factor by which the body may exceed the usual size limit, to 8 MiB, because it holds many versions.
-const BODY_FACTOR: usize = 4;
+/// The factor by which the usual limit on request bodies is raised (to 8 MiB), because this request holds many
+/// versions.
+const BODY_LIMIT_FACTOR: usize = 4;
 
 /// The configurations and groups that should exist.
 #[derive(Deserialize, ToSchema)]
@@ -49,10 +50,10 @@ struct ApplyRequest {
     /// Deletes the configurations and groups that are not listed.
     #[serde(default)]
     prune: bool,
-    /// Stores versions although the check finds errors in their pipelines.
+    /// Stores versions even if the check finds errors in their pipelines.
     #[serde(default)]
     allow_errors: bool,
-    /// The `id` of each change of a dry run. Any other change fails the request with 412.
+    /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.
     #[schema(value_type = Option<Vec<String>>)]
     planned: Option<BTreeSet<String>>,
 }
@@ -104,16 +105,19 @@ pub(super) async fn apply(
     QueryParams(query): QueryParams<ChangeQuery>,
     request: Request,
 ) -> Result<Json<ApplyResult>, Problem> {
-    let bytes_max = BODY_FACTOR * api.settings.limits.body_bytes;
+    let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let write = WriteRequest::read(request, &api, bytes_max).await?;
-    let mut form: ApplyRequest = write.json()?;
-    if form.prune && form.configurations.is_empty() && form.groups.is_empty() {
+    let mut declared_state: ApplyRequest = write.json()?;
+    if declared_state.prune
+        && declared_state.configurations.is_empty()
+        && declared_state.groups.is_empty()
+    {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail));
     }
-    let planned = form.planned.take();
+    let planned = declared_state.planned.take();
     api.backend.read_barrier().await?;
-    let (steps, mut result) = plan::plan(&api, write.step_origin(), form).await?;
+    let (steps, mut result) = plan::plan(&api, write.step_origin(), declared_state).await?;
     query.check(result.affected)?;
     let is_unplanned = |step: &&ApplyStep| {
         planned
@@ -134,7 +138,7 @@ pub(super) async fn apply(
         if !result.dry_run
             && let Err(problem) = perform(&api, &write, &step).await
         {
-            return Err(interrupted(problem, done, total));
+            return Err(interruption_error(problem, done, total));
         }
         result.changes.push(step.change);
     }
@@ -144,7 +148,7 @@ pub(super) async fn apply(
 async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<(), Problem> {
     let mut write = request.clone();
     let key = request.origin.idempotency.as_ref();
-    write.origin.idempotency = key.map(|key| idempotency::of_step(key, &step.change.id));
+    write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &step.change.id));
     for proposal in step.proposals.iter().cloned() {
         if let Proposal::DeleteConfiguration { name } = &proposal {
             let name = PathParams(name.to_string());
@@ -164,7 +168,7 @@ async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<
 }
 
 /// Reports a failure after the first change as `outcome_unknown`, because other codes promise that nothing changed.
-fn interrupted(problem: Problem, done: usize, total: usize) -> Problem {
+fn interruption_error(problem: Problem, done: usize, total: usize) -> Problem {
     if done == 0 {
         return problem;
     }

@@ -18,14 +18,14 @@ use super::response::{
 use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::configurations::upload::{NewVersion, Upload};
-use crate::api::configurations::{check, metas, parts, placeholders, read_files};
+use crate::api::configurations::{check, file_metadata, parts, placeholders, read_files};
 use crate::api::groups::PutGroupBody;
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::groups::render::GroupChange;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::validate_name;
 
-/// The files of each changed group are parsed, so their total size bounds the work of a plan.
+/// The maximum total size of the files of changed groups. All of them are parsed, so this limits the work per request.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A change and the proposals that make it.
@@ -38,8 +38,9 @@ pub(super) struct ApplyStep {
 struct GroupStep {
     step: ApplyStep,
     limit: ChangeQuery,
-    /// The request, if its components must be checked. Rendered files are too large to keep.
-    unchecked: Option<GroupChange>,
+    /// The requested change, if its components must still be checked. Its files are rendered again for that check,
+    /// because they are too large to keep in memory.
+    request_to_check: Option<GroupChange>,
 }
 
 struct Planner<'a> {
@@ -79,8 +80,9 @@ pub(super) async fn plan(
             .await;
         steps.extend(step.map_err(locate_error(PlannedKind::Configuration, &name))?);
     }
-    // No group is changed yet, so each is rendered as it will be when it is proposed.
-    let with_versions = planner.after.fleet.clone();
+    // This copy has the new versions but no group changes, so each group's files are rendered from the same state as
+    // when its change is proposed.
+    let fleet_with_versions = planner.after.fleet.clone();
     for (name, group) in form.groups {
         let step = planner.group(&name, group).await;
         groups.extend(step.map_err(locate_error(PlannedKind::Group, &name))?);
@@ -97,7 +99,9 @@ pub(super) async fn plan(
     groups.sort_by_key(|group| order.get(&group.step.change.name));
     for group in groups {
         let name = Arc::clone(&group.step.change.name);
-        let step = planner.check_members(group, &with_versions, &impact).await;
+        let step = planner
+            .check_members(group, &fleet_with_versions, &impact)
+            .await;
         steps.push(step.map_err(locate_error(PlannedKind::Group, &name))?);
     }
     steps.extend(deletions);
@@ -121,7 +125,7 @@ fn object_name(name: &str) -> Result<Arc<str>, Problem> {
 
 impl Planner<'_> {
     /// Applies proposals to the copy.
-    fn step(
+    fn simulate_step(
         &mut self,
         change: PlannedChange,
         proposals: Vec<Proposal>,
@@ -165,7 +169,7 @@ impl Planner<'_> {
                 format!("version: {newest} -> {}", newest.saturating_add(1)),
             );
         }
-        change.findings = check::files(&files, allow_empty).await?;
+        change.findings = check::validate_files(&files, allow_empty).await?;
         let errors: Vec<_> = change
             .findings
             .iter()
@@ -182,12 +186,12 @@ impl Planner<'_> {
         let version = CreateVersion {
             configuration: name,
             hash,
-            files: metas(&files),
+            files: file_metadata(&files),
             comment: comment.into(),
         };
         proposals.push(Proposal::CreateVersionAfter { newest, version });
         self.files.insert(hash, files);
-        self.step(change, proposals).map(Some)
+        self.simulate_step(change, proposals).map(Some)
     }
 
     /// Plans the change of a group, unless it already matches.
@@ -198,7 +202,7 @@ impl Planner<'_> {
     ) -> Result<Option<GroupStep>, Problem> {
         let name = object_name(name)?;
         let revision = self.before.group(&name).map_or(0, |group| group.revision);
-        let limit = ChangeQuery::default().or_max(form.max_affected);
+        let limit = ChangeQuery::default().with_max_affected(form.max_affected);
         let allow_missing = form.allow_missing;
         let request = with_defaults(form.read(Arc::clone(&name), Some(revision))?)?;
         let version = self.after.fleet.version_to_assign(&request.group);
@@ -215,11 +219,12 @@ impl Planner<'_> {
             return Err(Problem::new(Code::ValidationFailed, detail));
         }
         let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
-        // The newest version of a configuration that is not listed can change between two plans.
+        // The newest version of a configuration that is not listed can change between a dry run and the real request,
+        // so the ID includes the version.
         change
             .id
             .extend(version.map(|version| format!("/{}", version.version)));
-        let mut step = self.step(change, vec![prepared.proposal])?;
+        let mut step = self.simulate_step(change, vec![prepared.proposal])?;
         let after = &self.after.fleet;
         let group = after
             .group(&name)
@@ -230,11 +235,11 @@ impl Planner<'_> {
             ));
         }
         step.change.details = group_differences(&self.before, after, group);
-        let unchecked = (!allow_missing).then_some(request);
+        let request_to_check = (!allow_missing).then_some(request);
         Ok((group.revision != revision).then_some(GroupStep {
             step,
             limit,
-            unchecked,
+            request_to_check,
         }))
     }
 
@@ -242,20 +247,20 @@ impl Planner<'_> {
     async fn check_members(
         &self,
         group: GroupStep,
-        with_versions: &Fleet,
+        fleet_with_versions: &Fleet,
         impact: &Impact,
     ) -> Result<ApplyStep, Problem> {
         let GroupStep {
             mut step,
             limit,
-            unchecked,
+            request_to_check,
         } = group;
         let name = &step.change.name;
         step.change.affected = impact.affected.get(name).copied().unwrap_or(0);
         limit.check(step.change.affected)?;
-        if let Some(request) = unchecked {
+        if let Some(request) = request_to_check {
             let prepared = request
-                .prepare(self.api, with_versions, &self.files)
+                .prepare(self.api, fleet_with_versions, &self.files)
                 .await?;
             prepared
                 .check_components(self.api, &self.after.fleet, name)
@@ -276,7 +281,7 @@ impl Planner<'_> {
         let steps = groups.into_iter().rev().map(|group| {
             let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
             let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
-            self.step(change, vec![Proposal::DeleteGroup { name, revision }])
+            self.simulate_step(change, vec![Proposal::DeleteGroup { name, revision }])
         });
         steps.collect()
     }
@@ -292,19 +297,19 @@ impl Planner<'_> {
             .filter(|existing| !listed.contains(&*existing.name))
         {
             let name = &existing.name;
-            let user = fleet.groups(None).find(|group| {
+            let using_group = fleet.groups(None).find(|group| {
                 group
                     .assigned()
                     .is_some_and(|version| version.configuration == *name)
             });
-            if let Some(user) = user {
-                let pointer = PlannedKind::Group.pointer(&user.name) + "/configuration";
+            if let Some(using_group) = using_group {
+                let pointer = PlannedKind::Group.pointer(&using_group.name) + "/configuration";
                 let detail = format!("the configuration {name} is not listed and would be pruned");
                 return Err(Problem::at(Code::ConfigurationInUse, pointer, detail));
             }
             let change =
                 PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
-            match self.step(
+            match self.simulate_step(
                 change,
                 vec![Proposal::DeleteConfiguration {
                     name: Arc::clone(name),

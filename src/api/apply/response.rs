@@ -1,4 +1,4 @@
-//! The API representation of a plan. It is printed in the logs of CI jobs, so it has no secrets.
+//! The API representation of a plan. It is printed in the logs of CI jobs, so it must not contain secrets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::view::redact;
 /// The changes that a request makes.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct ApplyResult {
-    /// Connected agents that get another configuration.
+    /// The number of connected agents that get another configuration.
     pub(super) affected: usize,
     /// The changes, in the order in which they are made.
     pub(super) changes: Vec<PlannedChange>,
-    /// Disconnected agents that get another configuration when they return.
+    /// The number of disconnected agents that get another configuration when they reconnect.
     pub(super) disconnected: usize,
     pub(super) dry_run: bool,
     /// The number of listed configurations and groups that already match.
@@ -33,9 +33,9 @@ pub(crate) struct ApplyResult {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct PlannedChange {
     pub(super) action: PlannedAction,
-    /// For a group, its connected members that get another configuration.
+    /// For a group, the number of its connected members that get another configuration.
     pub(super) affected: usize,
-    /// The differences, for people to read.
+    /// A human-readable list of the differences.
     pub(super) details: Vec<String>,
     /// For a configuration, the result of its check.
     pub(super) findings: Vec<Finding>,
@@ -119,10 +119,10 @@ pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
 
 /// Lists the settings of a group that differ between two states of the fleet.
 pub(super) fn group_differences(before: &Fleet, after: &Fleet, group: &Group) -> Vec<String> {
-    let old = before.group(&group.name).map(|old| settings(old));
+    let old = before.group(&group.name).map(|old| group_settings(old));
     let mut lines = Vec::new();
-    for (at, (field, new)) in settings(group).into_iter().enumerate() {
-        match old.as_ref().map(|old| &old[at].1) {
+    for (index, (field, new)) in group_settings(group).into_iter().enumerate() {
+        match old.as_ref().map(|old| &old[index].1) {
             None => lines.push(format!("{field}: {new}")),
             Some(old) if *old != new => lines.push(format!("{field}: {old} -> {new}")),
             Some(_) => {}
@@ -133,10 +133,10 @@ pub(super) fn group_differences(before: &Fleet, after: &Fleet, group: &Group) ->
     lines
 }
 
-fn settings(group: &Group) -> [(&'static str, String); 4] {
+fn group_settings(group: &Group) -> [(&'static str, String); 4] {
     let version = group
         .assigned()
-        .map(|it| format!("{}@{}", it.configuration, it.version));
+        .map(|version_ref| format!("{}@{}", version_ref.configuration, version_ref.version));
     [
         (
             "selector",

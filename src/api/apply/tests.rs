@@ -1,4 +1,4 @@
-//! Tests of plans. `tests/cli/directory.rs` covers files and their errors.
+//! Tests of `POST /apply`. `tests/cli/directory.rs` covers files and their errors.
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::proposal::Proposal;
@@ -24,12 +24,13 @@ fn group(selector: &str, configuration: &str) -> Value {
     json!({"selector": selector, "configuration": {"name": configuration}, "pace": "all-at-once"})
 }
 
-fn column(result: &Value, field: &str) -> Vec<Value> {
+fn change_fields(result: &Value, field: &str) -> Vec<Value> {
     let changes = result["changes"].as_array().unwrap().iter();
     changes.map(|change| change[field].clone()).collect()
 }
 
-/// Creates the groups `a` and `b` with one agent each, which has only the exporter `debug`.
+/// Creates the groups `a` and `b` with one agent each. The only component that the agents report is the exporter
+/// `debug`.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
     app.apply(Proposal::SetFeatureLevel {
@@ -73,7 +74,7 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
     let plan = apply(&app, "?dry_run=true&max_affected=2", &body)
         .await
         .ok(200);
-    assert_eq!(column(&plan, "affected"), [0, 1, 1]);
+    assert_eq!(change_fields(&plan, "affected"), [0, 1, 1]);
     body["groups"]["b"]["max_affected"] = json!(0);
     apply(&app, "", &body)
         .await
@@ -88,10 +89,11 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
 async fn resumes_a_partly_applied_plan_and_rejects_unplanned_changes() {
     let (app, mut body) = app().await;
     body["configurations"]["edge"] = version("a: 2");
-    body["planned"] = column(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
+    body["planned"] =
+        change_fields(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
     app.version("edge", "a: 2").await;
     assert_eq!(
-        column(&apply(&app, "", &body).await.ok(200), "name"),
+        change_fields(&apply(&app, "", &body).await.ok(200), "name"),
         ["a", "b"]
     );
     app.write(Method::POST, "/groups/b/revert")
@@ -108,7 +110,7 @@ async fn the_group_that_gains_agents_is_changed_before_the_group_that_loses_them
     let (app, mut body) = app().await;
     body["groups"] = json!({"a": group("env=x", "edge"), "b": group("env=a", "edge"), "c": group("env=b", "edge")});
     let result = apply(&app, "", &body).await.ok(200);
-    assert_eq!(column(&result, "name"), ["c", "b", "a"]);
+    assert_eq!(change_fields(&result, "name"), ["c", "b", "a"]);
     assert_eq!(result["affected"], 0);
 }
 
@@ -121,8 +123,11 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
         .problem(409, "configuration_in_use");
     body["groups"]["a"] = json!({"selector": "env=a", "configuration": {"name": "new"}});
     let result = apply(&app, "", &body).await.ok(200);
-    assert_eq!(column(&result, "name"), ["new", "a", "b"]);
-    assert_eq!(column(&result, "action"), ["create", "update", "delete"]);
+    assert_eq!(change_fields(&result, "name"), ["new", "a", "b"]);
+    assert_eq!(
+        change_fields(&result, "action"),
+        ["create", "update", "delete"]
+    );
     assert!(result["warnings"].to_string().contains("edge is kept"));
     body["groups"]["a"]["pace"] = json!("all-at-once");
     apply(&app, "", &body).await.ok(200);

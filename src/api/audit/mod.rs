@@ -14,7 +14,7 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-pub(super) use self::record::state;
+pub(super) use self::record::parse_state;
 pub(crate) use self::spec::operations;
 pub(crate) use self::verify::verify;
 
@@ -24,10 +24,10 @@ use super::backend::View;
 use super::extract::QueryParams;
 use super::paging::{ListKind, PageRequest};
 use super::problem::Problem;
-use crate::api::extract::time_parameter;
+use crate::api::extract::parse_time_parameter;
 
 /// Number of records per read from the store, which blocks a thread for a few milliseconds.
-const STRIDE: u64 = 256;
+const RECORDS_PER_READ: u64 = 256;
 
 /// Maximum number of records scanned per page. The next page continues the scan.
 const SCANNED_MAX: u64 = 10_000;
@@ -76,7 +76,8 @@ impl AuditFilter {
     fn parse(query: &AuditQuery) -> Result<AuditFilter, Problem> {
         let time = |text: &Option<String>, pointer| {
             let text = text.as_deref();
-            text.map(|text| time_parameter(text, pointer)).transpose()
+            text.map(|text| parse_time_parameter(text, pointer))
+                .transpose()
         };
         Ok(AuditFilter {
             actor: query.actor.clone(),
@@ -99,7 +100,7 @@ impl AuditFilter {
 }
 
 /// Reads the records from `first` to `last` inclusive, with a separate result for each.
-async fn read(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
+async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
     let numbers = first..=last;
     let read = api.backend.read_audit(numbers.clone()).await;
     numbers
@@ -116,7 +117,7 @@ pub(super) struct AuditRow {
 
 /// `GET /audit`, newest first.
 ///
-/// An unreadable record might match the filter, so it is always listed as damaged.
+/// An unreadable record might match the filter, so it is always included, marked as damaged.
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<AuditQuery>,
@@ -137,7 +138,7 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();
-    let next = walk(&api, &view, (&page, after), |AuditRow { seq, row }| {
+    let next = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
         items.push(match row {
             Ok(Some(record)) if filter.matches(&record) => AuditItem::of(&record),
             Ok(Some(_)) => return ScanStep::Skip,
@@ -167,7 +168,7 @@ pub(super) enum ScanStep {
 }
 
 /// Visits records from newest to oldest until the page is full. Returns the next page's token.
-pub(super) async fn walk(
+pub(super) async fn scan_page(
     api: &Api,
     view: &View,
     (page, after): (&PageRequest, Option<Vec<u8>>),
@@ -181,8 +182,8 @@ pub(super) async fn walk(
     let first = head.first.max(1);
     let (mut returned, mut scanned) = (0, 0);
     while next >= first && scanned < SCANNED_MAX && returned < page.limit {
-        let from = next.saturating_sub(STRIDE - 1).max(first);
-        for record in read(api, from, next).await.into_iter().rev() {
+        let from = next.saturating_sub(RECORDS_PER_READ - 1).max(first);
+        for record in read_rows(api, from, next).await.into_iter().rev() {
             if returned == page.limit {
                 break;
             }

@@ -34,7 +34,7 @@ pub(super) struct Record {
     at_ms: u64,
     /// The state before the change.
     before: Value,
-    /// Deadline time of the fleet, in milliseconds.
+    /// The time of the change on the replicated clock that is used for deadlines, in milliseconds.
     deadline_ms: u64,
     /// The address of the client.
     from: Arc<str>,
@@ -68,10 +68,10 @@ impl AuditItem {
         AuditItem::Record(Box::new(Record {
             action: record.action.clone(),
             actor: record.actor.clone(),
-            after: state(&record.after),
+            after: parse_state(&record.after),
             at: rfc3339(record.at_ms),
             at_ms: record.at_ms,
-            before: state(&record.before),
+            before: parse_state(&record.before),
             deadline_ms: record.deadline_ms,
             from: record.from.clone(),
             hash: hex::encode(record.hash),
@@ -94,6 +94,6 @@ impl AuditItem {
 }
 
 /// Parses a recorded state. Damaged JSON is returned as a string.
-pub(in crate::api) fn state(text: &str) -> Value {
+pub(in crate::api) fn parse_state(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text))
 }

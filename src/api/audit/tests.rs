@@ -21,7 +21,7 @@ async fn items(app: &TestApp, path: &str) -> Vec<Value> {
         .clone()
 }
 
-async fn put(app: &TestApp, name: &str, priority: i32) {
+async fn put_group(app: &TestApp, name: &str, priority: i32) {
     let put = app.write(Method::PUT, &format!("/groups/{name}"));
     let body = json!({"selector": "env=prod", "priority": priority});
     let key = format!("{name}-{priority}");
@@ -35,8 +35,8 @@ async fn put(app: &TestApp, name: &str, priority: i32) {
 #[tokio::test]
 async fn record_includes_all_hashed_fields() {
     let app = TestApp::new();
-    put(&app, "edge", 5).await;
-    put(&app, "edge", 6).await;
+    put_group(&app, "edge", 5).await;
+    put_group(&app, "edge", 6).await;
     let items = items(&app, "/audit").await;
     let [newest, oldest] = &items[..] else {
         panic!("{items:?}");
@@ -62,32 +62,45 @@ async fn filters_and_pagination_work_during_writes() {
     let app = TestApp::new();
     for name in ["a", "b", "a", "b", "a"] {
         let priority = items(&app, "/audit").await.len();
-        put(
+        put_group(
             &app,
             name,
             i32::try_from(priority).expect("the count should fit in `i32`"),
         )
         .await;
     }
-    let found = |path: &'static str| async {
+    let listed_numbers = |path: &'static str| async {
         let items = items(&app, path).await;
         let numbers = items
             .iter()
             .map(|item| item["seq"].as_u64().expect("the value should be a number"));
         numbers.collect::<Vec<_>>()
     };
-    assert_eq!(found("/audit?target=a").await, [5, 3, 1]);
+    assert_eq!(listed_numbers("/audit?target=a").await, [5, 3, 1]);
     assert_eq!(
-        found("/audit?action=group.put&actor=operator").await,
+        listed_numbers("/audit?action=group.put&actor=operator").await,
         [5, 4, 3, 2, 1]
     );
-    assert!(found("/audit?actor=viewer").await.is_empty());
-    assert!(found("/audit?action=group").await.is_empty());
-    assert_eq!(found("/audit?since=2023-11-14T22:13:20Z").await.len(), 5);
-    assert!(found("/audit?until=2023-11-14T22:13:20Z").await.is_empty());
-    assert!(found("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
+    assert!(listed_numbers("/audit?actor=viewer").await.is_empty());
+    assert!(listed_numbers("/audit?action=group").await.is_empty());
+    assert_eq!(
+        listed_numbers("/audit?since=2023-11-14T22:13:20Z")
+            .await
+            .len(),
+        5
+    );
+    assert!(
+        listed_numbers("/audit?until=2023-11-14T22:13:20Z")
+            .await
+            .is_empty()
+    );
+    assert!(
+        listed_numbers("/audit?since=2023-11-14T22:13:21Z")
+            .await
+            .is_empty()
+    );
     let first = send_request(&app, "/audit?target=a&limit=2").await.ok(200);
-    put(&app, "a", 77).await;
+    put_group(&app, "a", 77).await;
     let token = first["continue"]
         .as_str()
         .expect("there should be a next page");
@@ -97,8 +110,8 @@ async fn filters_and_pagination_work_during_writes() {
         (&rest["items"][0]["seq"], &rest["continue"]),
         (&json!(1), &Value::Null)
     );
-    let foreign = send_request(&app, &format!("/audit?target=b&continue={token}")).await;
-    foreign.problem(400, "continue_invalid");
+    let other_filter = send_request(&app, &format!("/audit?target=b&continue={token}")).await;
+    other_filter.problem(400, "continue_invalid");
     for bad in ["since=yesterday", "until=2023-11-14", "limit=0", "who=me"] {
         let response = send_request(&app, &format!("/audit?{bad}")).await;
         response.problem(400, "invalid_parameter");
@@ -111,12 +124,16 @@ async fn chain_verifies_before_and_after_trimming() {
     let none = send_request(&app, "/audit/verify").await.ok(200);
     assert_eq!((&none["ok"], &none["records"]), (&json!(true), &json!(0)));
     for priority in 0..600 {
-        put(&app, "edge", priority).await;
+        put_group(&app, "edge", priority).await;
     }
-    let whole = send_request(&app, "/audit/verify").await.ok(200);
-    assert_eq!(whole["ok"], true, "{whole}");
+    let untrimmed = send_request(&app, "/audit/verify").await.ok(200);
+    assert_eq!(untrimmed["ok"], true, "{untrimmed}");
     assert_eq!(
-        (&whole["first"], &whole["last"], &whole["records"]),
+        (
+            &untrimmed["first"],
+            &untrimmed["last"],
+            &untrimmed["records"]
+        ),
         (&json!(1), &json!(600), &json!(600))
     );
     app.apply(Proposal::TrimAudit {
@@ -135,10 +152,10 @@ async fn chain_verifies_before_and_after_trimming() {
 
 #[tokio::test]
 async fn verification_locates_tampering() {
-    let broken = |change: fn(&TestApp)| async move {
+    let verify_after = |change: fn(&TestApp)| async move {
         let app = TestApp::new();
         for priority in 0..5 {
-            put(&app, "edge", priority).await;
+            put_group(&app, "edge", priority).await;
         }
         change(&app);
         let verified = send_request(&app, "/audit/verify").await.ok(200);
@@ -152,7 +169,7 @@ async fn verification_locates_tampering() {
         )
     };
     // A modified record.
-    let (at, why) = broken(|app| {
+    let (at, why) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             Some(record)
@@ -164,7 +181,7 @@ async fn verification_locates_tampering() {
         (json!(3), "the record's content does not match its hash")
     );
     // A modified record with a recomputed hash breaks the link from the next one.
-    let (at, why) = broken(|app| {
+    let (at, why) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             record.hash = record.digest();
@@ -177,7 +194,7 @@ async fn verification_locates_tampering() {
         (json!(4), "the record does not link to the previous one")
     );
     // The newest record is checked against the hash in the fleet.
-    let (at, _) = broken(|app| {
+    let (at, _) = verify_after(|app| {
         app.tamper(5, |mut record| {
             record.after = "null".into();
             record.hash = record.digest();
@@ -186,10 +203,10 @@ async fn verification_locates_tampering() {
     })
     .await;
     assert_eq!(at, json!(5));
-    let (at, why) = broken(|app| app.tamper(2, |_| None)).await;
+    let (at, why) = verify_after(|app| app.tamper(2, |_| None)).await;
     assert_eq!((at, &*why), (json!(2), "the record is missing"));
     // The first record must have no predecessor.
-    let (at, _) = broken(|app| {
+    let (at, _) = verify_after(|app| {
         app.tamper(1, |mut record| {
             record.previous = [1; 32];
             record.hash = record.digest();
@@ -201,10 +218,10 @@ async fn verification_locates_tampering() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_missing_is_shown_as_damaged() {
+async fn missing_record_is_listed_as_damaged() {
     let app = TestApp::new();
-    put(&app, "a", 1).await;
-    put(&app, "b", 1).await;
+    put_group(&app, "a", 1).await;
+    put_group(&app, "b", 1).await;
     app.tamper(1, |_| None);
     let items = items(&app, "/audit?target=b").await;
     assert_eq!(
@@ -249,10 +266,10 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         request.role(role).send().await.problem(403, "forbidden");
     }
     assert!(send_request(&app, &path).await.ok(200)["redacted"] == true);
-    app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
+    app.set_error(Some(ProposeError::Unavailable("no quorum".to_owned())));
     let refused = send_request(&app, &format!("{path}?raw=true")).await;
     refused.problem(503, "unavailable");
-    app.fail(None);
+    app.set_error(None);
     assert!(items(&app, "/audit").await.is_empty());
     let raw = send_request(&app, &format!("{path}?raw=true"))
         .await
@@ -279,8 +296,9 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
 async fn a_token_expires_while_the_node_is_off() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
-    let begins = || Proposal::NoteWallTime { begins: true };
-    app.apply(begins());
+    // A new leader adds the time without a leader to the clock by which tokens expire.
+    let new_leader = || Proposal::NoteWallTime { begins: true };
+    app.apply(new_leader());
     app.token("short", Role::Viewer, Some(5_000 + HOUR_MS));
     let request = || {
         app.request(Method::GET, "/api/v1/groups")
@@ -294,6 +312,6 @@ async fn a_token_expires_while_the_node_is_off() {
         200,
         "wall time alone does not expire a token"
     );
-    app.apply(begins());
+    app.apply(new_leader());
     request().await.problem(401, "unauthenticated");
 }

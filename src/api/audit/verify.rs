@@ -1,4 +1,5 @@
-//! `GET /audit/verify`: verifies the hash chain from the oldest retained record to the newest.
+//! `GET /audit/verify`: checks that each audit record matches its hash and links to the previous record, from the
+//! oldest retained record to the newest.
 
 use axum::Json;
 use axum::extract::State;
@@ -9,7 +10,7 @@ use super::super::Api;
 use super::super::extract::QueryParams;
 use super::super::paging::{ListKind, PageRequest};
 use super::super::problem::Problem;
-use super::{AuditRow, STRIDE, decode_seq, read};
+use super::{AuditRow, RECORDS_PER_READ, decode_seq, read_rows};
 
 /// Maximum number of records checked per request.
 const CHECKED_MAX: u64 = 20_000;
@@ -69,13 +70,13 @@ pub(crate) async fn verify(
     let view = api.backend.view();
     let head = view.fleet.audit();
     let first = head.first.max(1);
-    let mut progress = begin(&api, first, from).await;
+    let mut progress = initial_progress(&api, first, from).await;
     let end = head.last.min(progress.next.saturating_add(CHECKED_MAX - 1));
     let mut broken = None;
     while progress.next <= end && broken.is_none() {
-        let last = end.min(progress.next + STRIDE - 1);
-        for read in read(&api, progress.next, last).await {
-            if let Err(found) = verify_record(&api, &mut progress, read) {
+        let last = end.min(progress.next + RECORDS_PER_READ - 1);
+        for audit_row in read_rows(&api, progress.next, last).await {
+            if let Err(found) = verify_record(&api, &mut progress, audit_row) {
                 broken = Some(found);
                 break;
             }
@@ -108,7 +109,7 @@ pub(crate) async fn verify(
 }
 
 /// Starts at the oldest record, or resumes where an earlier request stopped.
-async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
+async fn initial_progress(api: &Api, first: u64, from: u64) -> VerifyProgress {
     if from <= first {
         return VerifyProgress {
             next: first,
@@ -117,8 +118,11 @@ async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
             records: 0,
         };
     }
-    let before = read(api, from - 1, from - 1).await;
-    let predecessor = before.into_iter().next().and_then(|read| read.row.ok());
+    let before = read_rows(api, from - 1, from - 1).await;
+    let predecessor = before
+        .into_iter()
+        .next()
+        .and_then(|audit_row| audit_row.row.ok());
     VerifyProgress {
         next: from,
         previous: predecessor.flatten().map(|record| record.hash),
@@ -129,14 +133,14 @@ async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
 fn verify_record(
     api: &Api,
     progress: &mut VerifyProgress,
-    read: AuditRow,
+    audit_row: AuditRow,
 ) -> Result<(), ChainBreak> {
-    let seq = read.seq;
+    let seq = audit_row.seq;
     let broken = |why: &str| ChainBreak {
         seq,
         why: why.to_owned(),
     };
-    let record = match read.row {
+    let record = match audit_row.row {
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
             // Retention removed the record during the scan.

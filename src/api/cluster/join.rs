@@ -43,7 +43,7 @@ const PEER_PORT: u16 = 4322;
 /// The port offset between nodes on the same machine.
 const PORT_OFFSET: u64 = 10;
 
-/// Maximum number of local nodes for which ports are suggested.
+/// Maximum number of nodes on one machine for which the suggested commands choose ports.
 const LOCAL_NODES_MAX: u64 = 100;
 
 /// A request to create a join token.
@@ -83,13 +83,14 @@ pub(crate) struct CreatedJoinToken {
 #[serde(deny_unknown_fields)]
 #[schema(as = Join)]
 struct JoinClusterBody {
-    /// Allows setting aside this node's data. Without it, only an empty node can join.
+    /// Allows this node to join even if it has data, which it then stops using. By default, only an empty node can
+    /// join.
     #[serde(default)]
     discard: bool,
     /// The `host:port` of a member's peer listener, tried before the addresses in the token.
     #[schema(max_length = 255)]
     peer_address: Option<String>,
-    /// A join token of that cluster.
+    /// A join token of the cluster to join.
     #[schema(max_length = 4096)]
     token: String,
 }
@@ -154,8 +155,8 @@ pub(crate) async fn create_token(
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
-    let text = generate_token(&api, &view);
-    let hash = text.key().map(|key| key.key_hash());
+    let join_token = generate_token(&api, &view);
+    let hash = join_token.key().map(|key| key.key_hash());
     let hash = hash.map_err(|error| Problem::new(Code::Internal, error))?;
     let id: Arc<str> = hex::encode(&api.backend.random()[..8]).into();
     let token = records::JoinToken {
@@ -180,11 +181,14 @@ pub(crate) async fn create_token(
     // If a request is replayed after its token was removed, that token no longer works.
     let expires_at = rfc3339(stored.map_or(now.wall_ms, |token| token.created_ms + ttl_ms));
     // A replayed request returns the original token, whose secret is not stored.
-    let secret = (stored_id == id).then(|| text.encode());
-    let first_address = text.addresses.first().map_or("", |address| &**address);
+    let secret = (stored_id == id).then(|| join_token.encode());
+    let first_address = join_token
+        .addresses
+        .first()
+        .map_or("", |address| &**address);
     let commands = secret
         .as_deref()
-        .map(|token| commands(token, first_address, &view, uses));
+        .map(|token| join_commands(token, first_address, &view, uses));
     let commands = commands.unwrap_or_default();
     let body = CreatedJoinToken {
         command: commands.first().cloned(),
@@ -206,6 +210,7 @@ pub(in crate::api) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem>
     )? * 1_000)
 }
 
+/// Returns `value` if it is in `1..=max`, and otherwise an error for the request field at `pointer`.
 fn check_range(pointer: &str, value: u64, max: u64) -> Result<u64, Problem> {
     if (1..=max).contains(&value) {
         return Ok(value);
@@ -233,18 +238,18 @@ pub(in crate::api) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken
     }
 }
 
-/// The file in which the suggested command stores the token, as process arguments are public.
+/// The file in which the suggested command stores the token, because other users can read process arguments.
 const TOKEN_FILE: &str = "ampora-join.token";
 
 /// Returns shell commands that store the token in a file and start a node.
 ///
 /// A cluster on loopback gets one command per use, each with ports that no member uses. Any other
 /// cluster gets a single command that listens on all interfaces.
-fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
+fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
     let save_token = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
-    let join = format!("--set cluster.join={first} --set cluster.join_token_file={TOKEN_FILE}");
-    let address: Option<SocketAddr> = first.parse().ok();
+    let join = format!("--set cluster.join={peer} --set cluster.join_token_file={TOKEN_FILE}");
+    let address: Option<SocketAddr> = peer.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
     let Some(loopback) = loopback else {
         let wildcard = if address.is_some_and(|address| address.is_ipv6()) {
@@ -256,22 +261,23 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
             "{save_token} ampora serve --set peer.listen={wildcard}:{PEER_PORT} {join}"
         )];
     };
-    let next = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
-    let used_ports = ports(view);
+    let next_node_id = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
+    let used_ports = ports_in_use(view);
     let defaults = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
     let is_free = |offset: u16| {
         defaults
             .iter()
             .all(|(_, port)| !used_ports.contains(&(port + offset)))
     };
-    // Node IDs in a restored cluster start at a high number.
+    // Each local node gets a slot, which determines its ports. The slot normally follows from the next node ID. In a
+    // restored cluster, IDs start at a high number, so the number of members is used instead.
     let members = view.fleet.peers().count() as u64;
-    let first = if next > LOCAL_NODES_MAX {
+    let first_slot = if next_node_id > LOCAL_NODES_MAX {
         members
     } else {
-        next - 1
+        next_node_id - 1
     };
-    let candidates = (first..=LOCAL_NODES_MAX).filter_map(|slot| {
+    let candidates = (first_slot..=LOCAL_NODES_MAX).filter_map(|slot| {
         let offset = u16::try_from(PORT_OFFSET * slot).ok()?;
         is_free(offset).then_some((slot + 1, offset))
     });
@@ -291,7 +297,7 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
 }
 
 /// Returns the ports that any member uses.
-fn ports(view: &View) -> BTreeSet<u16> {
+fn ports_in_use(view: &View) -> BTreeSet<u16> {
     let port = |address: &str| address.rsplit_once(':')?.1.parse().ok();
     let peers = view.fleet.peers().filter_map(|peer| port(&peer.address));
     let nodes = view.fleet.nodes();
@@ -320,7 +326,7 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
         ));
     }
     if !form.discard
-        && let Some(data) = user_data(&view)
+        && let Some(data) = first_kind_of_user_data(&view)
     {
         return Err(Problem::new(
             Code::HoldsData,
@@ -337,10 +343,10 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
 }
 
 /// Returns the first kind of user data that the node holds, if any.
-fn user_data(view: &View) -> Option<&'static str> {
+fn first_kind_of_user_data(view: &View) -> Option<&'static str> {
     let fleet = &view.fleet;
     // Every node starts with one admin token.
-    let tokens = fleet.tokens_after(None).nth(1).is_some();
+    let has_extra_tokens = fleet.tokens_after(None).nth(1).is_some();
     [
         (fleet.agent_records_len() > 0, "agents"),
         (
@@ -349,7 +355,7 @@ fn user_data(view: &View) -> Option<&'static str> {
         ),
         (fleet.groups(None).next().is_some(), "groups"),
         (fleet.dispatches(None).next().is_some(), "dispatches"),
-        (tokens, "tokens"),
+        (has_extra_tokens, "tokens"),
         (*fleet.regions() != Arc::default(), "regions"),
         (
             fleet.enrollment_tokens(None).next().is_some(),
@@ -357,5 +363,5 @@ fn user_data(view: &View) -> Option<&'static str> {
         ),
     ]
     .into_iter()
-    .find_map(|(holds, what)| holds.then_some(what))
+    .find_map(|(is_present, kind)| is_present.then_some(kind))
 }

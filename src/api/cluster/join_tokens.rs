@@ -39,7 +39,7 @@ pub(crate) struct JoinTokenSummary {
     id: Arc<str>,
     /// The nodes that joined with the token.
     nodes: Vec<u64>,
-    /// `active`, `spent` or `expired`.
+    /// `active`, `spent` (no uses are left) or `expired`.
     state: &'static str,
     /// The number of nodes that may join with the token.
     uses: u32,
@@ -109,7 +109,7 @@ fn to_body(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummar
     JoinTokenSummary {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
-        // The expiry is stored in deadline time; convert it to wall time.
+        // The expiry is stored on the cluster's own clock (deadline time). Convert it to the time of day.
         expires_at: rfc3339((now.wall_ms + token.expires_ms).saturating_sub(deadline_ms)),
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),

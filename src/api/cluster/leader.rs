@@ -1,4 +1,6 @@
 //! `/cluster/leader` and `/cluster/feature-level`: transfers leadership and finalizes upgrades.
+//!
+//! An upgrade is finalized by raising the feature level, which enables features that all nodes must support.
 
 use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 use ampora_raft::ids::NodeId;
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
-use super::members::{records_roles, require_member, stored_result, voters};
+use super::members::{require_member, stored_result, stores_roles_in_log, voters};
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
 use crate::api::extract::{QueryParams, WriteRequest};
@@ -46,7 +48,7 @@ pub(crate) struct Leader {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FeatureLevel {
     feature_level: u16,
-    /// The level before this request.
+    /// The feature level before this request.
     previous_level: u16,
     /// The consequences that cannot be undone, one sentence each. Empty if the level stays the same.
     irreversible: Vec<String>,
@@ -58,13 +60,13 @@ pub(crate) struct FeatureLevel {
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FinalizeQuery {
-    /// Only report the consequences.
+    /// Reports the consequences without raising the level.
     dry_run: Option<bool>,
 }
 
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
-    let quorum = [Code::NodeNotFound, Code::QuorumWouldBeLost];
+    let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![
         Operation::write(
             Method::POST,
@@ -74,7 +76,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .json_body::<NewLeader>(&json!({"node_id": 2}))
         .response::<Leader>(200, "The new leader")
-        .errors(&quorum),
+        .errors(&quorum_errors),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/feature-level",
@@ -92,19 +94,19 @@ pub(super) fn operations() -> Vec<Operation> {
 }
 
 /// `POST /cluster/leader`.
-pub(crate) async fn lead(
+pub(crate) async fn transfer(
     State(api): State<Api>,
     write: WriteRequest,
 ) -> Result<Json<Leader>, Problem> {
     let form: NewLeader = write.json()?;
     let (view, status) = (api.backend.view(), api.backend.status());
     let to = form.node_id.map(NodeId);
-    let before = stored_result(&view, &write);
-    if before.is_none() {
+    let earlier_result = stored_result(&view, &write);
+    if earlier_result.is_none() {
         check_transfer(&view, &status, to)?;
     }
     let mut must_transfer = to.is_none() || to != status.leader;
-    if records_roles(&view) {
+    if stores_roles_in_log(&view) {
         let proposal = Proposal::TransferLeader {
             before: status.leader,
             to,
@@ -115,7 +117,7 @@ pub(crate) async fn lead(
             return Err(outcome_error(committed.outcome));
         };
         // A replay retries the transfer only if there has been no election since.
-        must_transfer &= before.is_none() || api.backend.status().term == term;
+        must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
     }
     if must_transfer {
         api.backend.change_membership(MemberStep::Lead(to)).await?;
@@ -131,7 +133,7 @@ fn check_transfer(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Resul
     if let Some(node) = to {
         require_member(view, status, node)?;
     }
-    let checked = voters(view, status).may_lead(to, status.leader);
+    let checked = voters(view, status).check_leader_transfer(to, status.leader);
     checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
@@ -143,11 +145,13 @@ pub(crate) async fn finalize(
 ) -> Result<Json<FeatureLevel>, Problem> {
     let form: NewFeatureLevel = write.json()?;
     let view = api.backend.view();
-    let lowest = view.fleet.peers().map(|peer| peer.level).min();
-    let highest = lowest.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
-    let level = form.level.unwrap_or(highest);
+    let lowest_peer_level = view.fleet.peers().map(|peer| peer.level).min();
+    let max_level = lowest_peer_level
+        .unwrap_or(FEATURE_LEVEL)
+        .min(FEATURE_LEVEL);
+    let level = form.level.unwrap_or(max_level);
     let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
-    // A node that is down may come back with an older version than the one that it announced.
+    // A node that is down may restart with an older version than the one that it announced.
     let is_down = |id: &NodeId| view.fleet.node(*id).is_none_or(|node| !node.live);
     if level > previous_level
         && let Some(node) = view.fleet.peers().map(|peer| peer.id).find(is_down)
@@ -162,8 +166,8 @@ pub(crate) async fn finalize(
         if committed.outcome != Outcome::Done {
             return Err(outcome_error(committed.outcome));
         }
-    } else if !(previous_level..=highest).contains(&level) {
-        let text = format!("the level must be between {previous_level} and {highest}");
+    } else if !(previous_level..=max_level).contains(&level) {
+        let text = format!("the level must be between {previous_level} and {max_level}");
         return Err(Problem::new(Code::LevelRefused, text));
     }
     let version = first_version(level).filter(|_| level > previous_level);

@@ -1,4 +1,6 @@
 //! `GET /cluster/leases`: lists named leases with their holders and remaining time.
+//!
+//! A named lease entitles one node to run a cluster-wide background task, such as advancing rollouts.
 
 use std::sync::Arc;
 
@@ -25,7 +27,7 @@ pub(crate) struct LeaseList {
 /// The lease of a task that only one node performs at a time.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct NamedLease {
-    /// The holder's epoch when it acquired the lease.
+    /// The holder's epoch when it acquired the lease. A node gets a new epoch each time it registers.
     epoch: u64,
     /// Milliseconds of fleet time until the lease expires unless renewed. Null if it is not held or
     /// does not expire, as on a standalone node.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use super::ids;
+use super::member_ids;
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
 use crate::api::extract::{PathParams, WriteRequest};
@@ -46,7 +46,7 @@ pub(crate) struct Membership {
 
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
-    let quorum = [Code::NodeNotFound, Code::QuorumWouldBeLost];
+    let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![
         Operation::write(
             Method::POST,
@@ -61,7 +61,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .json_body::<NewMemberRole>(&json!({"node_id": 3, "role": "learner"}))
         .response::<Membership>(200, "The membership")
         .response::<Membership>(202, "The current membership; the change is pending")
-        .errors(&quorum)
+        .errors(&quorum_errors)
         .errors(&[Code::VotersLimit]),
         Operation::write(
             Method::DELETE,
@@ -74,7 +74,7 @@ pub(super) fn operations() -> Vec<Operation> {
              the reason.",
         )
         .response::<Membership>(200, "The membership")
-        .errors(&quorum),
+        .errors(&quorum_errors),
     ]
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn set_role(
         require_member(&view, &status, node)?;
         is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
-    if !records_roles(&view) {
+    if !stores_roles_in_log(&view) {
         set_role_directly(&api, &status, node, role).await?;
         return Ok((StatusCode::OK, Json(membership(&api.backend.status()))));
     }
@@ -113,8 +113,10 @@ pub(crate) async fn set_role(
         return Err(outcome_error(committed.outcome));
     }
     // A replayed request may have been superseded by a newer one.
-    let is_wanted = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
-    let is_done = !is_wanted || is_immediate && api.backend.wait_for_role(node, role).await;
+    let is_still_requested =
+        api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
+    let is_done =
+        !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
     let code = if is_done {
         StatusCode::OK
@@ -124,8 +126,10 @@ pub(crate) async fn set_role(
     Ok((code, Json(membership)))
 }
 
-/// Validates a role change and returns whether it can take effect immediately. A held learner may
-/// be released even if it cannot vote yet.
+/// Validates a role change and returns whether it can take effect immediately.
+///
+/// Promoting a learner that an operator demoted is accepted even if the number of voters does not allow it yet. The
+/// promotion is then deferred.
 fn check_role_change(
     api: &Api,
     view: &View,
@@ -138,7 +142,7 @@ fn check_role_change(
     }
     let voters = voters(view, status);
     if role == MemberRole::Learner {
-        require_quorum(voters.may_lose(node, &format!("demoting node {node}")))?;
+        require_quorum(voters.check_removal(node, &format!("demoting node {node}")))?;
         return Ok(true);
     }
     let mut after = voters.voters.clone();
@@ -150,7 +154,7 @@ fn check_role_change(
             Err(problem)
         };
     }
-    require_quorum(voters.may_become(&after, &format!("promoting node {node}")))?;
+    require_quorum(voters.check_new_voters(&after, &format!("promoting node {node}")))?;
     Ok(voters.live.contains(&node))
 }
 
@@ -184,9 +188,9 @@ pub(crate) async fn remove(
     if !is_replay(&view, &write) {
         require_member(&view, &status, node)?;
         let voters = voters(&view, &status);
-        require_quorum(voters.may_lose(node, &format!("removing node {node}")))?;
+        require_quorum(voters.check_removal(node, &format!("removing node {node}")))?;
         if voters.voters.contains(&node) {
-            stop_voting(&api, &write, node).await?;
+            demote_before_removal(&api, &write, node).await?;
         }
     }
     let committed = write.propose(&api, Proposal::RemoveNode { node }).await?;
@@ -194,16 +198,22 @@ pub(crate) async fn remove(
         return Err(outcome_error(committed.outcome));
     }
     let mut membership = membership(&api.backend.status());
-    // The node stays a learner briefly, so that it learns of its removal.
+    // The node stays a learner briefly, so that it receives the log entry that removes it.
     membership.learners.retain(|learner| *learner != id);
     Ok(Json(membership))
 }
 
-/// Demotes a voter before its removal. This is audited separately and persists if removal fails.
-async fn stop_voting(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
+/// Demotes a voter before its removal.
+///
+/// The demotion has its own audit record, and stays in effect if the removal fails.
+async fn demote_before_removal(
+    api: &Api,
+    write: &WriteRequest,
+    node: NodeId,
+) -> Result<(), Problem> {
     let (view, status) = (api.backend.view(), api.backend.status());
     let role = MemberRole::Learner;
-    if !records_roles(&view) {
+    if !stores_roles_in_log(&view) {
         return set_role_directly(api, &status, node, role).await;
     }
     let before = role_of(&status, node);
@@ -239,7 +249,7 @@ async fn change_voters(
 }
 
 /// Returns whether the feature level supports recording member roles in the log.
-pub(super) fn records_roles(view: &View) -> bool {
+pub(super) fn stores_roles_in_log(view: &View) -> bool {
     view.fleet.meta().feature_level >= MEMBERS_LEVEL
 }
 
@@ -265,18 +275,20 @@ fn role_of(status: &RaftStatus, node: NodeId) -> MemberRole {
     }
 }
 
+/// Returns 404 `node_not_found` unless `node` is a member of the cluster.
 pub(super) fn require_member(
     view: &View,
     status: &RaftStatus,
     node: NodeId,
 ) -> Result<(), Problem> {
-    if ids(view, status).contains(&node) {
+    if member_ids(view, status).contains(&node) {
         return Ok(());
     }
     let detail = format_args!("no node {node} belongs to this cluster");
     Err(Problem::new(Code::NodeNotFound, detail))
 }
 
+/// Converts a failed quorum check into 409 `quorum_would_be_lost`.
 fn require_quorum(checked: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
     checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }

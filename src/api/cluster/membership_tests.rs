@@ -11,10 +11,10 @@ use crate::api::testing::{TestApp, TestResponse};
 impl TestApp {
     /// Counts the audit records of an action.
     pub(super) async fn audit_count(&self, action: &str) -> usize {
-        self.records(action).await.len()
+        self.audit_records(action).await.len()
     }
 
-    async fn records(&self, action: &str) -> Vec<Value> {
+    async fn audit_records(&self, action: &str) -> Vec<Value> {
         let path = format!("/api/v1/audit?action={action}");
         let response = self.request(Method::GET, &path).role("admin").send().await;
         let records = response.ok(200)["items"].clone();
@@ -39,7 +39,7 @@ impl TestApp {
         }
     }
 
-    async fn role(&self, node: u64, role: &str, key: &str) -> TestResponse {
+    async fn set_member_role(&self, node: u64, role: &str, key: &str) -> TestResponse {
         let form = json!({"node_id": node, "role": role});
         self.send_with_key(Method::POST, "/members", Some(form), key)
             .await
@@ -53,15 +53,15 @@ impl TestApp {
 #[tokio::test]
 async fn replayed_role_change_is_audited_once() {
     let app = TestApp::new();
-    app.members(3, 0);
+    app.add_members(3, 0);
     for _ in 0..2 {
-        let membership = app.role(3, "learner", "k1").await.ok(200);
+        let membership = app.set_member_role(3, "learner", "k1").await.ok(200);
         assert_eq!(
             (&membership["voters"], &membership["learners"]),
             (&json!([1, 2]), &json!([3]))
         );
     }
-    let records = app.records("node.demote").await;
+    let records = app.audit_records("node.demote").await;
     assert_eq!(records.len(), 1);
     assert_eq!(
         (&records[0]["actor"], &records[0]["target"]),
@@ -76,58 +76,61 @@ async fn replayed_role_change_is_audited_once() {
         json!({"held": true, "role": "learner"})
     );
     assert!(app.is_demoted(3));
-    let reused = app.role(2, "learner", "k1").await;
+    let reused = app.set_member_role(2, "learner", "k1").await;
     reused.problem(409, "idempotency_key_reused");
-    let back = app.role(3, "voter", "k2").await.ok(200);
-    assert_eq!(back["voters"], json!([1, 2, 3]));
+    let promoted = app.set_member_role(3, "voter", "k2").await.ok(200);
+    assert_eq!(promoted["voters"], json!([1, 2, 3]));
     assert_eq!(
         (app.audit_count("node.promote").await, app.is_demoted(3)),
         (1, false)
     );
     // A late replay does not undo the newer change.
-    let steps = app.steps().len();
-    let now = app.role(3, "learner", "k1").await.ok(200);
-    assert_eq!(now["voters"], json!([1, 2, 3]));
+    let step_count = app.membership_steps().len();
+    let late_replay = app.set_member_role(3, "learner", "k1").await.ok(200);
+    assert_eq!(late_replay["voters"], json!([1, 2, 3]));
     assert_eq!(
-        (app.steps().len(), app.audit_count("node.demote").await),
-        (steps, 1)
+        (
+            app.membership_steps().len(),
+            app.audit_count("node.demote").await
+        ),
+        (step_count, 1)
     );
     app.stop_node(2);
-    let lost = app.role(3, "learner", "k3").await;
-    lost.problem(409, "quorum_would_be_lost");
-    let replayed = app.role(3, "learner", "k1").await;
+    let without_quorum = app.set_member_role(3, "learner", "k3").await;
+    without_quorum.problem(409, "quorum_would_be_lost");
+    let replayed = app.set_member_role(3, "learner", "k1").await;
     replayed.ok(200);
 }
 
 #[tokio::test]
 async fn removal_can_be_replayed_after_the_node_is_gone() {
     let app = TestApp::new();
-    app.members(3, 0);
+    app.add_members(3, 0);
     for _ in 0..2 {
         let membership = app
             .send_with_key(Method::DELETE, "/members/3", None, "k")
             .await;
         assert_eq!(membership.ok(200)["voters"], json!([1, 2]));
-        // The leader has dropped the learner.
-        app.members(2, 0);
+        // Simulate that the leader has dropped node 3 from the Raft membership.
+        app.add_members(2, 0);
     }
     assert_eq!(app.audit_count("node.remove").await, 1);
     assert_eq!(
         app.audit_count("node.demote").await,
         1,
-        "it stopped voting first"
+        "the node should be demoted first"
     );
-    assert_eq!(app.steps().len(), 1);
-    let other = app
+    assert_eq!(app.membership_steps().len(), 1);
+    let with_new_key = app
         .send_with_key(Method::DELETE, "/members/3", None, "other")
         .await;
-    other.problem(404, "node_not_found");
+    with_new_key.problem(404, "node_not_found");
 }
 
 #[tokio::test]
 async fn leadership_transfer_is_audited_and_not_repeated() {
     let app = TestApp::new();
-    app.members(3, 0);
+    app.add_members(3, 0);
     let form = || Some(json!({"node_id": 2}));
     for _ in 0..2 {
         let leader = app
@@ -136,8 +139,8 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
             .ok(200);
         assert_eq!(leader["leader_id"], 2);
     }
-    assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
-    let records = app.records("leader.transfer").await;
+    assert_eq!(app.membership_steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    let records = app.audit_records("leader.transfer").await;
     assert_eq!(records.len(), 1);
     assert_eq!(
         (&records[0]["before"], &records[0]["after"]),
@@ -152,12 +155,12 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
         .await
         .ok(200);
     assert_eq!(late["leader_id"], 1, "the later transfer remains in effect");
-    assert_eq!(app.steps().len(), 2);
+    assert_eq!(app.membership_steps().len(), 2);
     app.stop_node(2);
-    let dead = app
+    let to_stopped_node = app
         .send_with_key(Method::POST, "/leader", form(), "new")
         .await;
-    dead.problem(409, "quorum_would_be_lost");
+    to_stopped_node.problem(409, "quorum_would_be_lost");
     let late = app
         .send_with_key(Method::POST, "/leader", form(), "k")
         .await;
@@ -165,11 +168,11 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn held_learner_can_be_released_before_it_can_vote() {
+async fn promotion_of_a_demoted_learner_is_deferred_until_it_can_vote() {
     let app = TestApp::new();
-    app.members(1, 2);
+    app.add_members(1, 2);
     for (node, key) in [(2, "h2"), (3, "h3")] {
-        let held = app.role(node, "learner", key).await.ok(200);
+        let held = app.set_member_role(node, "learner", key).await.ok(200);
         assert_eq!(held["voters"], json!([1]));
         assert!(app.is_demoted(node));
     }
@@ -179,23 +182,26 @@ async fn held_learner_can_be_released_before_it_can_vote() {
         [held(0), held(1), held(2)],
         [json!(false), json!(true), json!(true)]
     );
-    let pending = app.role(2, "voter", "p2").await.ok(202);
+    let pending = app.set_member_role(2, "voter", "p2").await.ok(202);
     assert_eq!(
         (&pending["voters"], app.is_demoted(2)),
         (&json!([1]), false)
     );
-    let even = app.role(2, "voter", "again").await;
-    even.problem(409, "voters_limit");
+    let even_voter_count = app.set_member_role(2, "voter", "again").await;
+    even_voter_count.problem(409, "voters_limit");
 }
 
 #[tokio::test]
-async fn lag_comes_from_the_leader() {
+async fn lag_is_based_on_the_progress_that_the_leader_reports() {
     let app = TestApp::new();
-    app.members(3, 0);
-    let unknown = app.get("/cluster").await.ok(200);
+    app.add_members(3, 0);
+    let without_progress = app.get("/cluster").await.ok(200);
     let lags = |body: &Value| [0, 1, 2].map(|node| body["nodes"][node]["lag"].clone());
-    assert_eq!(lags(&unknown), [json!(0), Value::Null, Value::Null]);
-    let committed_index = unknown["applied_index"]
+    assert_eq!(
+        lags(&without_progress),
+        [json!(0), Value::Null, Value::Null]
+    );
+    let committed_index = without_progress["applied_index"]
         .as_u64()
         .expect("the value should be a number")
         + 5;
@@ -206,6 +212,6 @@ async fn lag_comes_from_the_leader() {
             (NodeId(3), committed_index - 2),
         ],
     });
-    let reported = app.get("/cluster").await.ok(200);
-    assert_eq!(lags(&reported), [json!(5), json!(0), json!(2)]);
+    let with_progress = app.get("/cluster").await.ok(200);
+    assert_eq!(lags(&with_progress), [json!(5), json!(0), json!(2)]);
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::testing::TestApp;
 
-fn acquire(name: &str, epoch: u64) -> Proposal {
+fn acquire_lease(name: &str, epoch: u64) -> Proposal {
     Proposal::AcquireLease {
         name: name.into(),
         node: NodeId(1),
@@ -20,8 +20,8 @@ fn acquire(name: &str, epoch: u64) -> Proposal {
 async fn leases_report_holder_and_remaining_time() {
     let app = TestApp::new();
     assert_eq!(app.get("/cluster/leases").await.ok(200)["items"], json!([]));
-    let Outcome::Lease { fence } = app.apply(acquire("rollout", 1)) else {
-        panic!("not granted");
+    let Outcome::Lease { fence } = app.apply(acquire_lease("rollout", 1)) else {
+        panic!("the lease should be granted");
     };
     let lease = app.get("/cluster/leases").await.ok(200)["items"][0].clone();
     assert_eq!(
@@ -52,7 +52,7 @@ async fn leases_report_holder_and_remaining_time() {
 async fn sessions_are_paginated_and_report_validity() {
     let app = TestApp::new();
     let uids: Vec<_> = (1..=5).map(|n| app.agent(n, &[]).to_string()).collect();
-    let first = app.get("/cluster/sessions?limit=3").await.ok(200);
+    let first_page = app.get("/cluster/sessions?limit=3").await.ok(200);
     let uids_of = |page: &Value| {
         let items = page["items"]
             .as_array()
@@ -63,29 +63,29 @@ async fn sessions_are_paginated_and_report_validity() {
             .map(|item| item["agent"].clone())
             .collect::<Vec<_>>()
     };
-    assert_eq!(uids_of(&first), uids[..3]);
-    let item = &first["items"][0];
+    assert_eq!(uids_of(&first_page), uids[..3]);
+    let item = &first_page["items"][0];
     assert_eq!((&item["node_id"], &item["epoch"]), (&json!(1), &json!(1)));
     assert_eq!(
         (&item["node_name"], &item["valid"]),
         (&json!("node-one"), &json!(true))
     );
-    let next = first["continue"]
+    let next = first_page["continue"]
         .as_str()
         .expect("there should be a next page");
-    let second = app
+    let second_page = app
         .get(&format!("/cluster/sessions?limit=3&continue={next}"))
         .await
         .ok(200);
-    assert_eq!(uids_of(&second), uids[3..]);
-    assert_eq!(second["continue"], Value::Null);
-    let whole = app.get("/cluster/sessions?limit=5&node=1").await.ok(200);
+    assert_eq!(uids_of(&second_page), uids[3..]);
+    assert_eq!(second_page["continue"], Value::Null);
+    let single_page = app.get("/cluster/sessions?limit=5&node=1").await.ok(200);
     assert_eq!(
-        (uids_of(&whole).len(), &whole["continue"]),
+        (uids_of(&single_page).len(), &single_page["continue"]),
         (5, &Value::Null)
     );
-    let none = app.get("/cluster/sessions?node=2").await.ok(200);
-    assert_eq!(uids_of(&none).len(), 0);
+    let other_node = app.get("/cluster/sessions?node=2").await.ok(200);
+    assert_eq!(uids_of(&other_node).len(), 0);
     app.get("/cluster/sessions?node=x")
         .await
         .problem(400, "invalid_parameter");
@@ -93,8 +93,8 @@ async fn sessions_are_paginated_and_report_validity() {
         node: NodeId(1),
         epoch: Epoch(1),
     });
-    let void = app.get("/cluster/sessions").await.ok(200);
-    assert_eq!(void["items"][0]["valid"], false);
+    let after_leave = app.get("/cluster/sessions").await.ok(200);
+    assert_eq!(after_leave["items"][0]["valid"], false);
 }
 
 #[tokio::test]
@@ -107,6 +107,7 @@ async fn agents_of_a_dead_node_are_stale_before_they_are_disconnected() {
     });
     let path = format!("/agents/{uid}");
     assert_eq!(app.get(&path).await.ok(200)["state"], "stale");
+    // The agent counts as disconnected exactly 40 seconds after its node has left.
     app.advance_fleet_time(39_999);
     assert_eq!(app.get(&path).await.ok(200)["state"], "stale");
     app.advance_fleet_time(1);

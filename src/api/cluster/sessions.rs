@@ -1,4 +1,7 @@
-//! `GET /cluster/sessions`: lists the owner and fence of each agent session.
+//! `GET /cluster/sessions`: lists the agent sessions and the node that owns each.
+//!
+//! A node *claims* a session when the agent connects to it. The session's *fence* is a number that increases with each
+//! claim, so that writes from a previous owner can be rejected.
 
 use std::sync::Arc;
 
@@ -44,7 +47,7 @@ pub(crate) struct AgentSessionList {
 pub(crate) struct AgentSession {
     /// The instance uid.
     agent: String,
-    /// The owner's epoch when it claimed the session.
+    /// The owner's epoch when it claimed the session. A node gets a new epoch each time it registers.
     epoch: u64,
     /// The fencing number, which increases with each claim.
     fence: u64,
@@ -77,7 +80,7 @@ pub(crate) async fn list(
         query.limit.as_deref(),
         &[query.node.as_deref()],
     )?;
-    let node = query.node.as_deref().map(node_id).transpose()?;
+    let node = query.node.as_deref().map(parse_node_id).transpose()?;
     let mut after = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
@@ -87,8 +90,8 @@ pub(crate) async fn list(
     };
     let view = api.backend.view();
     let mut items: Vec<AgentSession> = Vec::new();
-    let mut last = None;
-    let mut more = false;
+    let mut last_listed = None;
+    let mut has_more = false;
     loop {
         let mut visited = 0;
         for record in view.fleet.agent_records(after).take(STRIDE) {
@@ -101,22 +104,22 @@ pub(crate) async fn list(
                 continue;
             };
             if items.len() == page.limit {
-                more = true;
+                has_more = true;
                 break;
             }
             after = Some(record.uid);
-            last = after;
+            last_listed = after;
             items.push(to_body(&view.fleet, record, session));
         }
-        if more || visited < STRIDE {
+        if has_more || visited < STRIDE {
             break;
         }
         tokio::task::yield_now().await;
     }
-    let last = last.filter(|_| more);
+    let last_listed = last_listed.filter(|_| has_more);
     Ok(Json(AgentSessionList {
         applied_index: view.applied_index,
-        r#continue: last.map(|uid| page.token(uid.as_bytes())),
+        r#continue: last_listed.map(|uid| page.token(uid.as_bytes())),
         items,
     }))
 }
@@ -133,7 +136,7 @@ fn to_body(fleet: &Fleet, record: &AgentRecord, session: Session) -> AgentSessio
     }
 }
 
-fn node_id(text: &str) -> Result<u64, Problem> {
+fn parse_node_id(text: &str) -> Result<u64, Problem> {
     text.parse().map_err(|_| {
         Problem::at(
             Code::InvalidParameter,

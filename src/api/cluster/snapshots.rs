@@ -49,15 +49,16 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The snapshots that this node retains.
 pub(crate) struct Snapshots {
     retained: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
-    readers: Arc<Semaphore>,
+    download_permits: Arc<Semaphore>,
 }
 
+/// A snapshot that is held in memory until it expires or is evicted.
 struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
     agents: usize,
-    until_boot_ms: u64,
-    until_wall_ms: u64,
+    expires_boot_ms: u64,
+    expires_wall_ms: u64,
 }
 
 impl Snapshots {
@@ -65,12 +66,12 @@ impl Snapshots {
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             retained: Mutex::default(),
-            readers: Arc::new(Semaphore::new(limits.snapshot_readers)),
+            download_permits: Arc::new(Semaphore::new(limits.snapshot_readers)),
         }
     }
 
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
-    fn keep(&self, retained: Arc<RetainedSnapshot>, max: usize) {
+    fn insert(&self, retained: Arc<RetainedSnapshot>, max: usize) {
         let mut snapshots = self.retained.lock();
         snapshots.push_back(retained);
         while snapshots.len() > max {
@@ -78,9 +79,10 @@ impl Snapshots {
         }
     }
 
+    /// Drops the snapshots that have expired at `boot_ms`, then returns the snapshot with the given ID.
     fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
         let mut snapshots = self.retained.lock();
-        snapshots.retain(|retained| retained.until_boot_ms > boot_ms);
+        snapshots.retain(|retained| retained.expires_boot_ms > boot_ms);
         snapshots
             .iter()
             .find(|retained| retained.header.id == id)
@@ -93,6 +95,7 @@ pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
     let mut tick = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         tokio::select! {
+            // Any lookup drops the expired snapshots.
             _ = tick.tick() => drop(api.snapshots.get("", api.backend.now().boot_ms)),
             () = stop.cancelled() => return,
         }
@@ -116,7 +119,7 @@ pub(crate) struct Snapshot {
     expires_at: String,
     id: String,
     lineage: String,
-    /// The node that holds it.
+    /// The node that holds the snapshot.
     node_id: u64,
     /// Always `ready`.
     state: &'static str,
@@ -169,7 +172,7 @@ pub(crate) async fn take(
     if !write.body.is_empty() {
         let EmptyBody {} = write.json()?;
     }
-    let id = id(&write);
+    let id = snapshot_id(&write);
     let note = NoteSnapshot {
         id: Arc::from(&*id),
         step: SnapshotStep::Take,
@@ -183,7 +186,7 @@ pub(crate) async fn take(
         None => {
             let retained = Arc::new(capture(&api, id));
             let max = api.settings.limits.snapshots;
-            api.snapshots.keep(Arc::clone(&retained), max);
+            api.snapshots.insert(Arc::clone(&retained), max);
             retained
         }
     };
@@ -195,8 +198,8 @@ pub(crate) async fn take(
     Ok(response)
 }
 
-/// Derives the snapshot ID from the idempotency key. It cannot be guessed without the key.
-fn id(write: &WriteRequest) -> String {
+/// Derives the snapshot ID from the idempotency key. The ID cannot be guessed without the key.
+fn snapshot_id(write: &WriteRequest) -> String {
     let mut sha = Sha256::new();
     if let Some(key) = &write.origin.idempotency {
         sha.update(key.digest);
@@ -206,10 +209,11 @@ fn id(write: &WriteRequest) -> String {
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
+/// Takes a snapshot of the current state of the fleet.
 fn capture(api: &Api, id: String) -> RetainedSnapshot {
     let (view, now) = (api.backend.view(), api.backend.now());
-    let lifetime = api.settings.limits.snapshot_kept;
-    let kept_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+    let lifetime = api.settings.limits.snapshot_lifetime;
+    let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     RetainedSnapshot {
         header: Header::new(
             id,
@@ -220,8 +224,8 @@ fn capture(api: &Api, id: String) -> RetainedSnapshot {
         ),
         agents: view.fleet.agents_len(),
         fleet: view.fleet,
-        until_boot_ms: now.boot_ms.saturating_add(kept_ms),
-        until_wall_ms: now.wall_ms.saturating_add(kept_ms),
+        expires_boot_ms: now.boot_ms.saturating_add(lifetime_ms),
+        expires_wall_ms: now.wall_ms.saturating_add(lifetime_ms),
     }
 }
 
@@ -231,7 +235,7 @@ fn to_body(retained: &RetainedSnapshot) -> Snapshot {
         agents: retained.agents,
         applied_index: header.applied_index,
         created_at: rfc3339(header.created_ms),
-        expires_at: rfc3339(retained.until_wall_ms),
+        expires_at: rfc3339(retained.expires_wall_ms),
         id: header.id.clone(),
         lineage: format!("{:032x}", header.lineage),
         node_id: header.node.0,
@@ -255,7 +259,7 @@ pub(crate) async fn read(
                 "the snapshot has expired or was not taken on this node: take a new one here",
             )
         })?;
-    let permit = Arc::clone(&api.snapshots.readers).try_acquire_owned();
+    let permit = Arc::clone(&api.snapshots.download_permits).try_acquire_owned();
     let Ok(permit) = permit else {
         return Err(Problem::new(
             Code::Overloaded,
@@ -275,8 +279,13 @@ pub(crate) async fn read(
         snapshot.header.lineage >> 96,
         snapshot.header.applied_index
     );
-    let stall = api.settings.limits.snapshot_stall;
-    let body = Body::from_stream(chunks(Arc::clone(&api.backend), snapshot, permit, stall));
+    let stall_timeout = api.settings.limits.snapshot_stall_timeout;
+    let body = Body::from_stream(stream_backup(
+        Arc::clone(&api.backend),
+        snapshot,
+        permit,
+        stall_timeout,
+    ));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_DISPOSITION, name),
@@ -284,25 +293,33 @@ pub(crate) async fn read(
     Ok((headers, body).into_response())
 }
 
+/// A message from the thread that exports a backup to the response body.
 enum BackupChunk {
     Bytes(Bytes),
     End,
     Failed(io::Error),
 }
 
-/// Streams a backup from a blocking thread, with backpressure. A stalled download is aborted so
-/// that it cannot pin the snapshot forever.
-fn chunks(
+/// Streams a backup from a blocking thread, with backpressure. A stalled download is aborted so that it cannot keep the
+/// snapshot in memory forever.
+fn stream_backup(
     backend: Arc<dyn Backend>,
     retained: Arc<RetainedSnapshot>,
     permit: OwnedSemaphorePermit,
-    stall: Duration,
+    stall_timeout: Duration,
 ) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
         let read = |key: &_| backend.row(key);
-        let out = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall);
-        let last_chunk = match backup::export(&retained.fleet, &retained.header, read, out) {
+        let write_chunk = |chunk| {
+            send_chunk(
+                &sender,
+                BackupChunk::Bytes(Bytes::from(chunk)),
+                stall_timeout,
+            )
+        };
+        let last_chunk = match backup::export(&retained.fleet, &retained.header, read, write_chunk)
+        {
             Ok(()) => BackupChunk::End,
             Err(error) => {
                 let moved = error
@@ -313,7 +330,7 @@ fn chunks(
             }
         };
         // This fails only if the client has disconnected or stalled.
-        drop(send_chunk(&sender, last_chunk, stall));
+        drop(send_chunk(&sender, last_chunk, stall_timeout));
         drop(permit);
     }));
     stream::unfold(Some(receiver), |receiver| async move {
@@ -327,10 +344,11 @@ fn chunks(
     })
 }
 
+/// Sends a chunk, blocking while the buffer is full. Fails if the client disconnects or stalls for too long.
 fn send_chunk(
     sender: &mpsc::Sender<BackupChunk>,
     chunk: BackupChunk,
-    stall: Duration,
+    stall_timeout: Duration,
 ) -> io::Result<()> {
     let mut chunk = chunk;
     let mut waited = Duration::ZERO;
@@ -340,7 +358,7 @@ fn send_chunk(
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 return Err(io::Error::other("the reader is gone"));
             }
-            Err(mpsc::error::TrySendError::Full(_)) if waited >= stall => {
+            Err(mpsc::error::TrySendError::Full(_)) if waited >= stall_timeout => {
                 return Err(io::Error::other("the reader stalled for too long"));
             }
             Err(mpsc::error::TrySendError::Full(unsent)) => chunk = unsent,

@@ -11,17 +11,20 @@ use crate::api::testing::{TestApp, TestRequest, TestResponse};
 use crate::cluster::token::DecodedJoinToken;
 
 impl TestApp {
-    fn admin(&self, method: Method, path: &str) -> TestRequest<'_> {
+    fn admin_request(&self, method: Method, path: &str) -> TestRequest<'_> {
         self.request(method, &format!("/api/v1/cluster{path}"))
             .role("admin")
     }
 
     async fn post_cluster(&self, path: &str, form: Value) -> TestResponse {
-        self.admin(Method::POST, path).json(&form).send().await
+        self.admin_request(Method::POST, path)
+            .json(&form)
+            .send()
+            .await
     }
 
-    async fn remove(&self, id: u64) -> TestResponse {
-        self.admin(Method::DELETE, &format!("/members/{id}"))
+    async fn remove_member(&self, id: u64) -> TestResponse {
+        self.admin_request(Method::DELETE, &format!("/members/{id}"))
             .send()
             .await
     }
@@ -68,8 +71,9 @@ async fn join_token_includes_addresses_keys_and_a_command() {
         command.contains("--set peer.listen=127.0.0.1:4332 "),
         "{command}"
     );
-    let joins = "--set cluster.join=127.0.0.1:4322 --set cluster.join_token_file=ampora-join.token";
-    assert!(serve.ends_with(joins), "{command}");
+    let join_options =
+        "--set cluster.join=127.0.0.1:4322 --set cluster.join_token_file=ampora-join.token";
+    assert!(serve.ends_with(join_options), "{command}");
     assert!(!serve.contains(text), "{command}");
     let view = crate::api::backend::Backend::view(&*app.memory);
     let stored = view
@@ -91,18 +95,20 @@ async fn join_token_includes_addresses_keys_and_a_command() {
 #[tokio::test]
 async fn replay_creates_one_token_and_omits_the_secret() {
     let app = TestApp::new();
-    let call_api = || {
-        let request = app.admin(Method::POST, "/join-tokens").json(&json!({}));
+    let create_request = || {
+        let request = app
+            .admin_request(Method::POST, "/join-tokens")
+            .json(&json!({}));
         request.header("idempotency-key", "k")
     };
-    let first = call_api().send().await.ok(201);
-    let again = call_api().send().await.ok(201);
-    assert_eq!(first["id"], again["id"]);
+    let first = create_request().send().await.ok(201);
+    let replayed = create_request().send().await.ok(201);
+    assert_eq!(first["id"], replayed["id"]);
     assert!(
-        first["token"].is_string() && again.get("token").is_none(),
-        "{again}"
+        first["token"].is_string() && replayed.get("token").is_none(),
+        "{replayed}"
     );
-    assert!(again.get("command").is_none(), "{again}");
+    assert!(replayed.get("command").is_none(), "{replayed}");
 }
 
 #[tokio::test]
@@ -113,7 +119,7 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
         .await
         .ok(201);
     let list = async || {
-        let request = app.admin(Method::GET, "/join-tokens").send().await;
+        let request = app.admin_request(Method::GET, "/join-tokens").send().await;
         request.ok(200)["items"].clone()
     };
     let expected = json!([{
@@ -125,7 +131,7 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
         "/join-tokens/{}",
         created["id"].as_str().expect("the ID should be a string")
     );
-    let revoke = || app.admin(Method::DELETE, &path).send();
+    let revoke = || app.admin_request(Method::DELETE, &path).send();
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
     revoke().await.problem(404, "token_not_found");
@@ -170,9 +176,12 @@ async fn cluster_changes_require_the_admin_role() {
 #[tokio::test]
 async fn quorum_loss_is_rejected_with_an_explanation() {
     let app = TestApp::new();
-    app.members(3, 0);
+    app.add_members(3, 0);
     app.stop_node(3);
-    let refused = app.remove(2).await.problem(409, "quorum_would_be_lost");
+    let refused = app
+        .remove_member(2)
+        .await
+        .problem(409, "quorum_would_be_lost");
     assert_eq!(
         refused["detail"],
         "3 voters, 2 live; removing node 2 leaves 2 voters of which 1 is live: quorum needs 2"
@@ -189,22 +198,22 @@ async fn quorum_loss_is_rejected_with_an_explanation() {
             .contains("demoting node 2"),
         "{refused}"
     );
-    assert_eq!(app.steps(), []);
-    let membership = app.remove(3).await.ok(200);
+    assert_eq!(app.membership_steps(), []);
+    let membership = app.remove_member(3).await.ok(200);
     assert_eq!(membership["voters"], json!([1, 2]));
 }
 
 #[tokio::test]
-async fn a_removed_node_stops_voting_first_and_is_forgotten() {
+async fn removal_demotes_the_node_and_then_deletes_its_record() {
     let app = TestApp::new();
-    app.members(3, 0);
-    let membership = app.remove(3).await.ok(200);
+    app.add_members(3, 0);
+    let membership = app.remove_member(3).await.ok(200);
     assert_eq!(
         membership,
         json!({"leader_id": 1, "learners": [], "voters": [1, 2]})
     );
     assert_eq!(
-        app.steps(),
+        app.membership_steps(),
         [MemberStep::Vote([NodeId(1), NodeId(2)].into())]
     );
     let cluster = app.get("/cluster").await.ok(200);
@@ -219,20 +228,20 @@ async fn a_removed_node_stops_voting_first_and_is_forgotten() {
         ["node-one", "node-2", ""],
         "the node is a learner until the leader drops it"
     );
-    app.remove(9).await.problem(404, "node_not_found");
+    app.remove_member(9).await.problem(404, "node_not_found");
 }
 
 #[tokio::test]
-async fn a_leader_hands_over_before_it_stops_voting() {
+async fn a_leader_transfers_leadership_before_it_is_demoted() {
     let app = TestApp::new();
-    // Only below the required feature level does the handler perform the steps itself.
+    // Before the upgrade, roles are not stored in the log, so the handler performs the membership steps itself.
     app.members_before_upgrade(3, 0);
     app.post_cluster("/members", json!({"node_id": 1, "role": "learner"}))
         .await
         .ok(200);
     let voters = [NodeId(2), NodeId(3)].into();
     assert_eq!(
-        app.steps(),
+        app.membership_steps(),
         [MemberStep::Lead(None), MemberStep::Vote(voters)]
     );
     assert_eq!(app.audit_count("node.demote").await, 0);
@@ -241,7 +250,7 @@ async fn a_leader_hands_over_before_it_stops_voting() {
 #[tokio::test]
 async fn the_number_of_voters_stays_odd() {
     let app = TestApp::new();
-    app.members(1, 1);
+    app.add_members(1, 1);
     let promote = json!({"node_id": 2, "role": "voter"});
     let refused = app
         .post_cluster("/members", promote)
@@ -254,13 +263,13 @@ async fn the_number_of_voters_stays_odd() {
             .starts_with("2 voters survive the loss of 0"),
         "{refused}"
     );
-    app.members(2, 1);
+    app.add_members(2, 1);
     let promoted = app
         .post_cluster("/members", json!({"node_id": 3, "role": "voter"}))
         .await
         .ok(200);
     assert_eq!(promoted["voters"], json!([1, 2, 3]));
-    app.members(5, 2);
+    app.add_members(5, 2);
     let refused = app
         .post_cluster("/members", json!({"node_id": 6, "role": "voter"}))
         .await;
@@ -269,16 +278,16 @@ async fn the_number_of_voters_stays_odd() {
         refused["detail"],
         "`cluster.voters` is 5, and there are 5 voters"
     );
-    let wrong = app
+    let invalid = app
         .post_cluster("/members", json!({"node_id": 6, "role": "boss"}))
         .await;
-    wrong.problem(422, "validation_failed");
+    invalid.problem(422, "validation_failed");
 }
 
 #[tokio::test]
-async fn only_a_live_voter_leads() {
+async fn leadership_can_only_be_transferred_to_a_live_voter() {
     let app = TestApp::new();
-    app.members(3, 1);
+    app.add_members(3, 1);
     app.stop_node(3);
     for id in [3, 4] {
         app.post_cluster("/leader", json!({"node_id": id}))
@@ -293,7 +302,7 @@ async fn only_a_live_voter_leads() {
         .await
         .ok(200);
     assert_eq!(leader["leader_id"], 2);
-    assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    assert_eq!(app.membership_steps(), [MemberStep::Lead(Some(NodeId(2)))]);
 }
 
 #[tokio::test]
@@ -301,9 +310,9 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
     let app = TestApp::new();
     let created = app.post_cluster("/join-tokens", json!({})).await.ok(201);
     let token = created["token"].clone();
-    let wrong = app.post_cluster("/join", json!({"token": "ampj_x"})).await;
-    wrong.problem(422, "validation_failed");
-    // The test tokens count as user data.
+    let invalid = app.post_cluster("/join", json!({"token": "ampj_x"})).await;
+    invalid.problem(422, "validation_failed");
+    // The API tokens that `TestApp` creates count as user data.
     let form = json!({"peer_address": "h:1", "token": token});
     let refused = app
         .post_cluster("/join", form.clone())
@@ -332,7 +341,7 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
         .await
         .problem(409, "join_refused");
     assert_eq!(refused["detail"], "the join token is used up");
-    app.members(3, 0);
+    app.add_members(3, 0);
     app.post_cluster("/join", discard)
         .await
         .problem(409, "already_member");
@@ -341,7 +350,7 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
 #[tokio::test]
 async fn feature_level_rises_only_to_what_all_nodes_support() {
     let app = TestApp::new();
-    app.members(2, 0);
+    app.add_members(2, 0);
     let level =
         app.post_cluster("/feature-level", json!({})).await.ok(200)["feature_level"].clone();
     assert_eq!(level, ampora_raft::fleet::FEATURE_LEVEL);
@@ -354,7 +363,7 @@ async fn feature_level_rises_only_to_what_all_nodes_support() {
 }
 
 #[tokio::test]
-async fn finalizing_names_its_consequences_and_needs_every_node() {
+async fn finalizing_lists_its_consequences_and_requires_all_nodes_to_be_live() {
     let app = TestApp::new();
     app.members_before_upgrade(3, 0);
     let before = app.get("/cluster").await.ok(200)["feature_level"].clone();

@@ -26,7 +26,10 @@ enum FileFormat {
 ///
 /// Returns `empty_configuration` unless `allow_empty` is set, or `invalid_yaml` or
 /// `validation_failed` with a line and column.
-pub(crate) async fn files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
+pub(crate) async fn validate_files(
+    files: &Files,
+    allow_empty: bool,
+) -> Result<Vec<Finding>, Problem> {
     let files = files.clone();
     let checked = Tasks::new().spawn_blocking(move || check(&files, allow_empty));
     checked.await.map_err(|error| {
@@ -35,18 +38,21 @@ pub(crate) async fn files(files: &Files, allow_empty: bool) -> Result<Vec<Findin
     })?
 }
 
+/// The blocking part of [`validate_files`].
 fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
-    let mut empty = Vec::new();
-    for (at, file) in files.iter().enumerate() {
+    let mut empty_files = Vec::new();
+    for (index, file) in files.iter().enumerate() {
         let is_empty = is_blank(&file.body) && !allow_empty;
-        if is_empty || !parse(file).map_err(|(code, fault)| refuse(code, at, file, fault))? {
-            empty.push(file);
+        if is_empty
+            || !parse(file).map_err(|(code, error)| syntax_problem(code, index, file, error))?
+        {
+            empty_files.push(file);
         }
     }
-    if !allow_empty && (files.is_empty() || !empty.is_empty()) {
-        return Err(refuse_empty(&empty, files.len()));
+    if !allow_empty && (files.is_empty() || !empty_files.is_empty()) {
+        return Err(empty_problem(&empty_files, files.len()));
     }
-    if !empty.is_empty() {
+    if !empty_files.is_empty() {
         return Ok(Vec::new());
     }
     Ok(check_merged(files).1)
@@ -82,7 +88,9 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
     let sources: Vec<_> = sources.collect();
     let mut report = collector::check::check(&sources, redact::is_secret);
     let findings = std::mem::take(&mut report.findings);
-    let findings = findings.into_iter().map(|found| Finding::of(files, found));
+    let findings = findings
+        .into_iter()
+        .map(|finding| Finding::of(files, finding));
     (report, findings.collect())
 }
 
@@ -91,7 +99,7 @@ fn parse(file: &File) -> Result<bool, (Code, SyntaxError)> {
     match FileFormat::of(&file.content_type) {
         FileFormat::Yaml => {
             let read = yaml::read(&file.body);
-            let read = read.map_err(|fault| (Code::InvalidYaml, fault))?;
+            let read = read.map_err(|error| (Code::InvalidYaml, error))?;
             Ok(read.has_content)
         }
         FileFormat::Json => {
@@ -137,7 +145,7 @@ fn has_content(value: &Value) -> bool {
 
 fn json_error(error: &serde_json::Error) -> SyntaxError {
     let (line, column) = (error.line(), error.column());
-    // The library's message repeats the position.
+    // The message from `serde_json` ends with the position, which is reported separately.
     let suffix = format!(" at line {line} column {column}");
     SyntaxError {
         line,
@@ -146,8 +154,8 @@ fn json_error(error: &serde_json::Error) -> SyntaxError {
     }
 }
 
-fn refuse_empty(empty: &[&File], count: usize) -> Problem {
-    let message = match empty {
+fn empty_problem(empty_files: &[&File], count: usize) -> Problem {
+    let message = match empty_files {
         [file] if count > 1 => format!("the file {:?} has no content", file.name),
         _ if count == 0 => {
             "there are no files: every collector would run without pipelines".to_owned()
@@ -166,11 +174,11 @@ fn file_prefix(file: &File) -> String {
     format!("{}: ", file.name)
 }
 
-fn refuse(code: Code, at: usize, file: &File, fault: SyntaxError) -> Problem {
-    Problem::new(code, format_args!("{}{fault}", file_prefix(file))).with(ProblemDetail {
-        pointer: Some(format!("/files/{at}/body")),
-        line: Some(fault.line as u64),
-        column: Some(fault.column as u64),
-        detail: fault.message,
+fn syntax_problem(code: Code, index: usize, file: &File, error: SyntaxError) -> Problem {
+    Problem::new(code, format_args!("{}{error}", file_prefix(file))).with(ProblemDetail {
+        pointer: Some(format!("/files/{index}/body")),
+        line: Some(error.line as u64),
+        column: Some(error.column as u64),
+        detail: error.message,
     })
 }

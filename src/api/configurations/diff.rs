@@ -23,15 +23,15 @@ use crate::tasks::Tasks;
 use crate::view::redact;
 
 /// The time that one request may spend searching for minimal diffs.
-const SEARCH_MAX: Duration = Duration::from_millis(500);
+const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Maximum total size of the diffs in a response. Files beyond it are listed without a diff.
 const DIFF_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The suffix of a redacted secret that does not occur in the old version.
-const NEW_SECRET: &str = " (new)";
+const NEW_SECRET_SUFFIX: &str = " (new)";
 
-/// Unchanged lines around a change.
+/// The number of unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 3;
 
 /// The versions to compare.
@@ -121,10 +121,10 @@ fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<Fil
             sides_by_name.entry(&file.name).or_default()[side] = Some(file);
         }
     }
-    let began = SystemClock.micros();
+    let started = SystemClock.micros();
     let mut bytes_left = DIFF_BYTES_MAX;
     let files = sides_by_name.into_iter().map(|(name, sides)| {
-        let timeout = SEARCH_MAX.saturating_sub(SystemClock.elapsed(began));
+        let timeout = DIFF_TIMEOUT.saturating_sub(SystemClock.elapsed(started));
         let paths = [&labels[0], &labels[1]].map(|label| match name {
             "" => label.clone(),
             name => format!("{label}/{name}"),
@@ -134,6 +134,7 @@ fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<Fil
     files.collect()
 }
 
+/// Compares the old and new side of one file, and subtracts the size of the diff from `bytes_left`.
 fn compare_file(
     name: &str,
     sides: [Option<&File>; 2],
@@ -153,9 +154,9 @@ fn compare_file(
         _ if change == "same" => (Some(String::new()), None),
         [Ok(old), Ok(new)] => {
             let text = if raw {
-                unified([old, new], paths, timeout)
+                unified_diff([old, new], paths, timeout)
             } else {
-                let output = redacted([old, new], paths, timeout);
+                let output = redacted_diff([old, new], paths, timeout);
                 only_secrets = change == "changed" && output.only_secrets;
                 output.text
             };
@@ -187,19 +188,21 @@ struct RedactedDiff {
     only_secrets: bool,
 }
 
-/// Compares texts with numbered markers in place of secrets, so that a changed secret changes its
-/// line. The markers are then replaced with the placeholder.
-fn redacted(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
-    let mut marks = redact::SecretMarkers::default();
-    let marked = texts.map(|text| redact::marked(text, &mut marks));
+/// Compares two texts without revealing their secrets.
+///
+/// Each secret is first replaced with a numbered marker, so that a changed secret still appears as a changed line. In
+/// the resulting diff, the markers are replaced with `[REDACTED]`.
+fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
+    let mut markers = redact::SecretMarkers::default();
+    let marked = texts.map(|text| redact::marked(text, &mut markers));
     let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
     let old_secrets: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
-    let diff = unified(marked.each_ref().map(String::as_str), paths, timeout);
+    let diff = unified_diff(marked.each_ref().map(String::as_str), paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         redact::unmarked(line, |secret| {
             if is_added && !old_secrets.contains(secret) {
-                NEW_SECRET
+                NEW_SECRET_SUFFIX
             } else {
                 ""
             }
@@ -211,7 +214,7 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> Redacte
     }
 }
 
-fn unified([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
+fn unified_diff([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
     let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
     diff.unified_diff()
         .context_radius(CONTEXT_LINES)
@@ -235,7 +238,7 @@ mod tests {
         Files::new(contents.iter().map(file).collect()).unwrap()
     }
 
-    fn compared(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {
+    fn diff_files(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {
         let labels = ["edge@1".to_owned(), "edge@2".to_owned()];
         let compared = compare(&labels, &files(old), &files(new), false);
         compared.iter().map(|file| json!(file)).collect()
@@ -255,9 +258,9 @@ mod tests {
             ("same", b"s"),
             ("z", b"z"),
         ];
-        let found = compared(old, new);
-        let file_named = |name: &str| found.iter().find(|file| file["name"] == name).unwrap();
-        assert_eq!(found.len(), 5);
+        let diffs = diff_files(old, new);
+        let file_named = |name: &str| diffs.iter().find(|file| file["name"] == name).unwrap();
+        assert_eq!(diffs.len(), 5);
         assert_eq!(file_named("")["change"], "changed");
         assert_eq!(
             file_named("")["diff"],
@@ -278,25 +281,26 @@ mod tests {
 
     #[test]
     fn secrets_are_hidden_and_their_change_is_marked() {
-        let found = compared(
+        let diffs = diff_files(
             &[("", b"a: 1\npassword: old\ntoken: same\n")],
             &[("", b"a: 1\npassword: fresh\ntoken: same\n")],
         );
         assert_eq!(
-            found[0]["diff"],
+            diffs[0]["diff"],
             "--- edge@1\n+++ edge@2\n@@ -1,3 +1,3 @@\n a: 1\n-password: \"[REDACTED]\"\n\
              +password: \"[REDACTED] (new)\"\n token: \"[REDACTED]\"\n"
         );
-        assert_eq!(found[0]["only_secrets"], true);
-        let found = compared(
+        assert_eq!(diffs[0]["only_secrets"], true);
+        let diffs = diff_files(
             &[("", b"a: 1\npassword: x\n")],
             &[("", b"a: 2\npassword: x\n")],
         );
-        assert_eq!(found[0]["only_secrets"], false);
+        assert_eq!(diffs[0]["only_secrets"], false);
     }
 
     #[test]
     fn hostile_files_are_compared_in_bounded_time() {
+        // Many pseudo-random lines with only four distinct values make a minimal diff very slow to find.
         let lines = |seed: u64| -> Vec<u8> {
             let mut state = seed;
             let next = move || {
@@ -310,23 +314,24 @@ mod tests {
                 .flatten()
                 .collect()
         };
-        let began = SystemClock.micros();
+        let started = SystemClock.micros();
         let labels = ["a".to_owned(), "b".to_owned()];
         let (old, new) = (lines(1), lines(2));
-        let found = compare(&labels, &files(&[("", &old)]), &files(&[("", &new)]), true);
-        let took = SystemClock.elapsed(began);
-        assert_eq!(found[0].change, "changed");
-        assert!(took < Duration::from_secs(30), "{took:?}");
+        let diffs = compare(&labels, &files(&[("", &old)]), &files(&[("", &new)]), true);
+        let elapsed = SystemClock.elapsed(started);
+        assert_eq!(diffs[0].change, "changed");
+        assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
     }
 
     #[test]
     fn diffs_beyond_the_size_limit_are_omitted() {
+        // Each diff has about 1 MB, so only the first two fit into `DIFF_BYTES_MAX`.
         let lines = vec![b'\n'; 500_000];
-        let found = compared(
+        let diffs = diff_files(
             &[("a", &lines), ("b", &lines)],
             &[("c", &lines), ("d", &lines)],
         );
-        let omitted: Vec<&Value> = found.iter().map(|file| &file["omitted"]).collect();
+        let omitted: Vec<&Value> = diffs.iter().map(|file| &file["omitted"]).collect();
         let too_large = json!("too_large");
         assert_eq!(
             omitted,

@@ -26,7 +26,7 @@ pub(crate) struct CheckedConfiguration {
     available_components: BTreeMap<&'static str, BTreeSet<String>>,
     /// The connectors that are defined.
     connectors: Vec<String>,
-    /// The extensions that are started.
+    /// The extensions that the configuration enables.
     extensions: Vec<String>,
     /// Up to 100 findings, errors first.
     findings: Vec<Finding>,
@@ -91,7 +91,8 @@ pub(crate) async fn check_draft(
                 let detail = format!("there is no group {name:?}");
                 Problem::new(Code::GroupNotFound, detail)
             })?;
-            // Rendering the draft would let viewers read the values in the result.
+            // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
+            // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
             let undefined = undefined.take(FINDINGS_MAX.saturating_sub(findings.len()));
             findings.extend(undefined.map(|found| Finding::of(&files, found)));
@@ -114,7 +115,7 @@ pub(crate) async fn check_draft(
     }))
 }
 
-/// Checks files offline, without looking for missing components.
+/// Checks files without a running server, and therefore without looking for components that agents lack.
 pub(crate) fn check_files(files: &Files) -> CheckedConfiguration {
     let (report, findings) = check::check_merged(files);
     CheckedConfiguration::of(report, findings)

@@ -1,4 +1,4 @@
-//! Finds components that a configuration requires but connected agents lack.
+//! Finds collector components (receivers, exporters and so on) that a configuration requires but connected agents lack.
 //!
 //! Agents of the same build report the same component list, so a few lists cover a whole group.
 //! Agents are ignored if they report no list or if it cannot be read in time.
@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::check;
 use crate::api::Api;
 use crate::api::agents::{STRIDE, body_ref};
-use crate::api::backend::{Reported, ReportedKind};
+use crate::api::backend::{ReportedBodyRef, ReportedKind};
 use crate::api::problem::{Code, Problem, ProblemDetail};
 use crate::collector::components::{Component, ComponentKind};
 use crate::view::redact;
@@ -27,14 +27,14 @@ use crate::view::redact;
 const LISTS_MAX: usize = 16;
 /// Total timeout for reading the lists, some of which are on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of required types that are compared. No collector has as many.
-const NEEDS_MAX: usize = 512;
+/// Maximum number of required types that are compared. No collector has this many component types.
+const REQUIRED_TYPES_MAX: usize = 512;
 /// Maximum number of example agents per component.
 const EXAMPLES_MAX: usize = 3;
 /// Maximum number of types that one list adds to each section. The largest distribution has about 120.
-const AVAILABLE_MAX: usize = 512;
+const AVAILABLE_TYPES_MAX: usize = 512;
 
-/// The components of a set of agents.
+/// The components that a set of agents has, and the required components that it lacks.
 #[derive(Debug, Default)]
 pub(super) struct ComponentSurvey {
     pub(super) missing: Vec<MissingComponent>,
@@ -60,7 +60,7 @@ pub(crate) struct MissingComponent {
 struct AgentsWithList {
     agents: usize,
     examples: Vec<InstanceUid>,
-    list: Reported,
+    list: ReportedBodyRef,
 }
 
 /// Returns the required components that members of a group lack.
@@ -68,14 +68,14 @@ pub(super) async fn of_group(
     api: &Api,
     fleet: &Fleet,
     group: &Group,
-    needs: &[Component],
+    required: &[Component],
 ) -> ComponentSurvey {
     let is_member = |record: &AgentRecord| {
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
     };
     let by_list = group_by_list(fleet, &group.selector, is_member).await;
-    find_missing(api, by_list, needs).await
+    find_missing(api, by_list, required).await
 }
 
 /// Returns the required components that agents matching a selector lack.
@@ -83,12 +83,13 @@ pub(super) async fn of_selected(
     api: &Api,
     fleet: &Fleet,
     selector: &Selector,
-    needs: &[Component],
+    required: &[Component],
 ) -> ComponentSurvey {
     let by_list = group_by_list(fleet, selector, |_| true).await;
-    find_missing(api, by_list, needs).await
+    find_missing(api, by_list, required).await
 }
 
+/// Groups the connected agents that match `selector` and `is_included` by the component list that they reported.
 async fn group_by_list(
     fleet: &Fleet,
     selector: &Selector,
@@ -128,10 +129,10 @@ async fn group_by_list(
 async fn find_missing(
     api: &Api,
     by_list: Vec<AgentsWithList>,
-    needs: &[Component],
+    required: &[Component],
 ) -> ComponentSurvey {
     let mut survey = ComponentSurvey::default();
-    let needs = &needs[..needs.len().min(NEEDS_MAX)];
+    let required = &required[..required.len().min(REQUIRED_TYPES_MAX)];
     let deadline = tokio::time::sleep(READ_TIMEOUT);
     tokio::pin!(deadline);
     for entry in by_list {
@@ -147,14 +148,14 @@ async fn find_missing(
             &mut survey.missing,
             &entry.examples,
             entry.agents,
-            (&list, needs),
+            (&list, required),
         );
         for section in ComponentKind::ALL.map(ComponentKind::section) {
             let types = list[section]["components"]
                 .as_object()
                 .into_iter()
                 .flatten()
-                .take(AVAILABLE_MAX);
+                .take(AVAILABLE_TYPES_MAX);
             let types = types.map(|(name, _)| redact::text(name).into_owned());
             survey.available.entry(section).or_default().extend(types);
         }
@@ -162,27 +163,31 @@ async fn find_missing(
     survey
 }
 
+/// Adds each required component that `list` lacks to `missing`. `agents` is the number of agents with that list.
 fn add_missing(
     missing: &mut Vec<MissingComponent>,
     examples: &[InstanceUid],
     agents: usize,
-    (list, needs): (&Value, &[Component]),
+    (list, required): (&Value, &[Component]),
 ) {
-    for need in needs.iter().filter(|need| need.is_missing(list)) {
-        let kind = need.kind.name();
+    for component in required
+        .iter()
+        .filter(|component| component.is_missing(list))
+    {
+        let kind = component.kind.name();
         let existing = missing
             .iter_mut()
-            .find(|existing| existing.kind == kind && existing.r#type == need.name);
+            .find(|existing| existing.kind == kind && existing.r#type == component.name);
         if let Some(existing) = existing {
             existing.agents += agents;
-            let free = EXAMPLES_MAX - existing.examples.len();
-            existing.examples.extend(examples.iter().take(free));
+            let free_slots = EXAMPLES_MAX - existing.examples.len();
+            existing.examples.extend(examples.iter().take(free_slots));
         } else {
             missing.push(MissingComponent {
                 agents,
                 examples: examples.to_vec(),
                 kind,
-                r#type: need.name.clone(),
+                r#type: component.name.clone(),
             });
         }
     }

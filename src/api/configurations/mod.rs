@@ -1,8 +1,8 @@
 //! `/configurations`: manages named lists of immutable versions.
 //!
-//! Creating a version first stages its canonical bytes in the log in parts, then submits one
-//! proposal that refers to them. Staging is idempotent and has no visible effect, so only the last
-//! proposal carries the idempotency key.
+//! A version can be larger than one entry of the Raft log. Its encoded files are therefore first *staged*: written to
+//! the log in several parts. A final proposal then creates the version from those parts. Staging is idempotent and has
+//! no visible effect, so only the final proposal carries the idempotency key.
 
 pub(super) mod check;
 mod delete;
@@ -93,7 +93,7 @@ pub(crate) async fn list(
     let found = index.fleet.configurations(after.as_deref());
     let found = found.filter(|item| name_contains(&item.name, text));
     let (items, next) = take(found, &page, |item| item.name.as_bytes());
-    let mut users = users(&index);
+    let mut users = users_by_configuration(&index);
     let items = items.into_iter().map(|item| {
         let used_by = users.remove(&item.name).unwrap_or_default();
         ConfigurationSummary::of(item, used_by)
@@ -106,7 +106,9 @@ pub(crate) async fn list(
 }
 
 /// Maps each configuration name to the groups that use it.
-pub(super) fn users(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
+pub(super) fn users_by_configuration(
+    index: &AgentIndex,
+) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut users: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
         if let Some(version) = group.assigned() {
@@ -115,13 +117,14 @@ pub(super) fn users(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationU
                 group: Arc::clone(&group.name),
                 version: version.version,
             };
-            let of = users.entry(Arc::clone(&version.configuration));
-            of.or_default().push(user);
+            let entry = users.entry(Arc::clone(&version.configuration));
+            entry.or_default().push(user);
         }
     }
     users
 }
 
+/// Returns the configuration `name` and the applied log index at which it was read, or 404.
 pub(super) fn find(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
     let view = api.backend.view();
     let found = view.fleet.configuration(name).cloned().ok_or_else(|| {
@@ -155,7 +158,7 @@ pub(crate) async fn show(
         .into_iter()
         .map(|version| VersionBody::of(&configuration.name, version))
         .collect();
-    let body = ConfigurationHead::of(&configuration).with(versions, next, applied_index);
+    let body = ConfigurationHead::of(&configuration).with_versions(versions, next, applied_index);
     Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
 
@@ -194,7 +197,7 @@ pub(crate) async fn version(
                 metadata.hash = rendering.hash.to_string();
             }
         }
-        metadata.with(&files, raw)
+        metadata.with_files(&files, raw)
     })
     .await;
     body.map(Json).map_err(|error| read_error(&error))
@@ -206,14 +209,15 @@ pub(crate) async fn version(
 pub(crate) struct RawQuery {
     /// Disables redaction. Requires the operator role, and creates an audit record first.
     raw: Option<bool>,
-    /// The hash under which a group or an agent has this version. Replaces the variables with the
-    /// values behind that hash, as long as the group keeps them; see `hash` in the response.
+    /// The hash of this version with a group's variables substituted, as a group or an agent reports it.
+    ///
+    /// If the group still stores those values, the response contains the substituted files and has this `hash`.
     #[param(pattern = "^[0-9a-fA-F]{64}$")]
     hash: Option<String>,
 }
 
 impl RawQuery {
-    /// Returns the requested rendering of a version, if a group has it.
+    /// Returns the variable values that produce the requested `hash` from `version`, if a group still stores them.
     fn rendering(&self, api: &Api, version: &Version) -> Result<Option<Rendering>, Problem> {
         let Some(text) = &self.hash else {
             return Ok(None);
@@ -247,7 +251,7 @@ fn authorize_raw(raw: Option<bool>, reader: &ReadRequest) -> Result<bool, Proble
     Ok(raw)
 }
 
-/// Commits the audit record of a raw read. Without a quorum, this fails and no secret is returned.
+/// Commits the audit record of an unredacted read. Without a quorum, this fails and no secret is returned.
 async fn audit_raw_read(
     api: &Api,
     reader: &ReadRequest,
@@ -324,8 +328,8 @@ pub(crate) struct CreateQuery {
     comment: Option<String>,
 }
 
-/// `POST /configurations/{name}/versions` and `PUT /configurations/{name}`: creates a version,
-/// unless the newest one has the same content. `If-Match` gives the expected newest version.
+/// `POST /configurations/{name}/versions` and `PUT /configurations/{name}`: creates a version, unless the newest one
+/// has the same content. `If-Match` specifies the expected newest version.
 pub(crate) async fn create(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
@@ -338,7 +342,7 @@ pub(crate) async fn create(
         comment,
         allow_empty,
     } = Upload::parse(&write, query.comment, query.allow_empty)?;
-    let findings = check::files(&files, allow_empty).await?;
+    let findings = check::validate_files(&files, allow_empty).await?;
     placeholders::reject(&api, &name, &files).await?;
     let current = find(&api, &name)
         .ok()
@@ -353,7 +357,7 @@ pub(crate) async fn create(
     let version = CreateVersion {
         configuration: Arc::clone(&name),
         hash,
-        files: metas(&files),
+        files: file_metadata(&files),
         comment: Arc::from(comment),
     };
     let proposal = match newest {
@@ -378,7 +382,7 @@ pub(crate) async fn create(
     Ok(with_etag(status, body, configuration.newest))
 }
 
-/// Stages the canonical bytes in the log, one part per entry.
+/// Writes the encoded files to the log, one part per entry.
 async fn stage(
     api: &Api,
     write: &WriteRequest,
@@ -417,7 +421,7 @@ pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Pr
     Ok(proposals.collect())
 }
 
-pub(super) fn metas(files: &Files) -> Vec<FileMeta> {
+pub(super) fn file_metadata(files: &Files) -> Vec<FileMeta> {
     files
         .iter()
         .map(|file| FileMeta {

@@ -1,4 +1,4 @@
-//! Rejects files copied from redacted output, which would send placeholders to agents.
+//! Rejects files copied from redacted output, because agents would receive `[REDACTED]` instead of a secret.
 
 use ampora_proto::config::{File, Files};
 
@@ -11,14 +11,17 @@ use crate::view::redact::{self, REPLACEMENT};
 
 /// Checks the files of a new version of the configuration `name`.
 ///
-/// Processors use the placeholder as a value too, so it is only an error where a secret clearly
-/// belongs, or where the newest version has a secret.
+/// `[REDACTED]` can be a legitimate value, for example in a collector processor that masks data. It is therefore only
+/// rejected where a secret clearly belongs, or where the newest version has a secret.
 ///
 /// # Errors
 ///
 /// Returns 422 with the first such line.
 pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
-    if !files.iter().any(|file| text(file).contains(REPLACEMENT)) {
+    if !files
+        .iter()
+        .any(|file| body_text(file).contains(REPLACEMENT))
+    {
         return Ok(());
     }
     let newest = match find(api, name) {
@@ -29,15 +32,15 @@ pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
     };
     let files = files.clone();
     let found = heavy(move || {
-        files.iter().enumerate().find_map(|(at, file)| {
-            let line = redact::placeholder(text(file)).or_else(|| {
+        files.iter().enumerate().find_map(|(index, file)| {
+            let line = redact::placeholder(body_text(file)).or_else(|| {
                 let original = newest.as_ref()?.iter().find(|old| old.name == file.name)?;
-                redact::copied_placeholder(text(file), &original.body)
+                redact::copied_placeholder(body_text(file), &original.body)
             });
-            Some((at, line?))
+            Some((index, line?))
         })
     });
-    let Some((at, line)) = found.await.map_err(|error| read_error(&error))? else {
+    let Some((index, line)) = found.await.map_err(|error| read_error(&error))? else {
         return Ok(());
     };
     let detail = format!(
@@ -46,7 +49,7 @@ pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
     );
     Err(
         Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
-            pointer: Some(format!("/files/{at}/body")),
+            pointer: Some(format!("/files/{index}/body")),
             line: Some(line as u64),
             column: None,
             detail,
@@ -54,6 +57,6 @@ pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
     )
 }
 
-fn text(file: &File) -> &str {
+fn body_text(file: &File) -> &str {
     std::str::from_utf8(&file.body).unwrap_or_default()
 }

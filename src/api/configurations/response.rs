@@ -97,7 +97,7 @@ pub(crate) struct VersionBody {
     version: u32,
 }
 
-/// The version that an upload created or matched.
+/// The version that an upload created, or the newest version if it already had the same content.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CreatedVersion {
     #[serde(flatten)]
@@ -187,7 +187,7 @@ impl ConfigurationHead {
     }
 
     /// Adds a page of versions.
-    pub(super) fn with(
+    pub(super) fn with_versions(
         self,
         versions: Vec<VersionBody>,
         r#continue: Option<String>,
@@ -221,7 +221,7 @@ impl VersionBody {
     }
 
     /// Adds the file contents.
-    pub(super) fn with(self, files: &config::Files, raw: bool) -> VersionWithFiles {
+    pub(super) fn with_files(self, files: &config::Files, raw: bool) -> VersionWithFiles {
         VersionWithFiles {
             comment: self.comment,
             created_at: self.created_at,

@@ -1,6 +1,7 @@
 //! Masks secret variables before files are rendered for display.
 //!
-//! Redacting the result is not enough, because YAML can read a value as a comment, a tag or an anchor.
+//! Redacting the rendered files is not enough. A value such as `#abc` or `&abc` looks like a YAML comment or anchor, so
+//! redaction would not recognize it as a secret.
 
 use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
@@ -10,9 +11,10 @@ use crate::view::redact;
 
 /// Masks each value that contains special characters and is used where the files expect a secret.
 pub(super) fn mask(files: &Files, values: &mut Variables) {
+    // Render the files with a unique marker for each variable. A variable is secret if redaction removes its marker.
     let names = values.keys().enumerate();
     let markers: Variables = names
-        .map(|(at, name)| (name.clone(), format!("marker{at}z").into()))
+        .map(|(index, name)| (name.clone(), format!("marker{index}z").into()))
         .collect();
     let marked = variables::render(files, &markers);
     let bodies = marked.iter().flat_map(Files::iter).map(|file| &file.body);

@@ -17,7 +17,7 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
-    let mut operations = check_and_delete();
+    let mut operations = check_and_delete_operations();
     operations.extend([
         Operation::get(
             "/api/v1/configurations",
@@ -66,13 +66,13 @@ pub(crate) fn operations() -> Vec<Operation> {
         .with_proposal_errors()
         .response::<VersionDiff>(200, "The differences by file")
         .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
-        create(
+        create_operation(
             Method::PUT,
             ITEM_PATH,
             "put_configuration",
             "Create or update a configuration",
         ),
-        create(
+        create_operation(
             Method::POST,
             "/api/v1/configurations/{name}/versions",
             "create_version",
@@ -83,7 +83,7 @@ pub(crate) fn operations() -> Vec<Operation> {
 }
 
 /// Returns the OpenAPI operations that check and delete configurations.
-fn check_and_delete() -> Vec<Operation> {
+fn check_and_delete_operations() -> Vec<Operation> {
     vec![
         Operation::write(
             Method::POST,
@@ -120,7 +120,7 @@ fn check_and_delete() -> Vec<Operation> {
 }
 
 /// Describes one of the two equivalent operations that create a version.
-fn create(
+fn create_operation(
     method: Method,
     path: &'static str,
     id: &'static str,

@@ -10,14 +10,14 @@ mod lists;
 
 const YAML: &str = "receivers:\n  otlp: {}\n# a comment\n";
 
-fn post<'a>(app: &'a TestApp, name: &str) -> TestRequest<'a> {
+fn upload_request<'a>(app: &'a TestApp, name: &str) -> TestRequest<'a> {
     app.write(Method::POST, &format!("/configurations/{name}/versions"))
 }
 
 #[tokio::test]
 async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
     let app = TestApp::new();
-    let response = post(&app, "edge")
+    let response = upload_request(&app, "edge")
         .raw("text/yaml; charset=utf-8", YAML)
         .send()
         .await;
@@ -59,7 +59,7 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
 }
 
 /// Reads a path without redaction, as an operator.
-async fn raw(app: &TestApp, path: &str) -> Value {
+async fn get_unredacted(app: &TestApp, path: &str) -> Value {
     let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
     request.role("operator").send().await.ok(200)
 }
@@ -74,9 +74,13 @@ async fn text_and_binary_files_round_trip() {
         ],
         "comment": "first",
     });
-    let version = post(&app, "multi").json(&body).send().await.ok(201);
+    let version = upload_request(&app, "multi")
+        .json(&body)
+        .send()
+        .await
+        .ok(201);
     assert_eq!(version["comment"], "first");
-    let with_files = raw(&app, "/configurations/multi/versions/1").await;
+    let with_files = get_unredacted(&app, "/configurations/multi/versions/1").await;
     assert_eq!(
         with_files["files"],
         json!([
@@ -95,11 +99,11 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         (&second["version"], &second["same_bytes_as"]),
         (&json!(2), &json!(null))
     );
-    let upload = |body: &'static str| post(&app, "edge").raw("text/yaml", body).send();
+    let upload = |body: &'static str| upload_request(&app, "edge").raw("text/yaml", body).send();
     assert_eq!(upload("a: 2\n").await.ok(200)["version"], 2);
-    let back = upload("a: 1\n").await.ok(201);
+    let reverted = upload("a: 1\n").await.ok(201);
     assert_eq!(
-        (&back["version"], &back["same_bytes_as"]),
+        (&reverted["version"], &reverted["same_bytes_as"]),
         (&json!(3), &json!(1))
     );
     assert_eq!(upload("a: 1\n").await.ok(200)["version"], 3);
@@ -126,7 +130,7 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         .raw("text/yaml", "a: 1\n")
         .send()
         .await;
-    assert_eq!(put.ok(201)["hash"], back["hash"]);
+    assert_eq!(put.ok(201)["hash"], reverted["hash"]);
 }
 
 #[tokio::test]
@@ -134,7 +138,11 @@ async fn concurrent_identical_uploads_create_one_version() {
     let app = TestApp::new();
     app.version("edge", "a: 1\n").await;
     app.version("edge", "a: 2\n").await;
-    let upload = || post(&app, "edge").raw("text/yaml", "a: 1\n").send();
+    let upload = || {
+        upload_request(&app, "edge")
+            .raw("text/yaml", "a: 1\n")
+            .send()
+    };
     let (one, other) = tokio::join!(upload(), upload());
     let mut statuses = [one.status.as_u16(), other.status.as_u16()];
     statuses.sort_unstable();
@@ -152,7 +160,7 @@ async fn concurrent_identical_uploads_create_one_version() {
 async fn replay_returns_the_original_response() {
     let app = TestApp::new();
     let upload = |body: &'static str| {
-        post(&app, "edge")
+        upload_request(&app, "edge")
             .header("idempotency-key", "k1")
             .raw("text/yaml", body)
             .send()
@@ -172,7 +180,7 @@ async fn size_limit_is_exactly_one_mebibyte() {
     let app = TestApp::new();
     let largest = format!("a: {}\n", "x".repeat(1024 * 1024 - 4));
     assert_eq!(largest.len(), 1024 * 1024);
-    post(&app, "big")
+    upload_request(&app, "big")
         .raw("text/yaml", largest.clone())
         .send()
         .await
@@ -180,7 +188,7 @@ async fn size_limit_is_exactly_one_mebibyte() {
     let with_files = app.get("/configurations/big/versions/1").await.ok(200);
     assert_eq!(with_files["files"][0]["body"], largest);
     let larger = format!("{largest} ");
-    post(&app, "big")
+    upload_request(&app, "big")
         .raw("text/yaml", larger)
         .send()
         .await
@@ -191,7 +199,7 @@ async fn size_limit_is_exactly_one_mebibyte() {
 async fn invalid_names_files_and_types_are_rejected() {
     let app = TestApp::new();
     for name in ["Edge", "-x", "a%2Fb", &"x".repeat(64)] {
-        post(&app, name)
+        upload_request(&app, name)
             .raw("text/yaml", YAML)
             .send()
             .await
@@ -203,20 +211,20 @@ async fn invalid_names_files_and_types_are_rejected() {
         json!([{"name": "a", "body": "1", "body_base64": "MQ=="}]),
         json!([{"name": "a", "body_base64": "*"}]),
     ] {
-        post(&app, "edge")
+        upload_request(&app, "edge")
             .json(&json!({"files": files}))
             .send()
             .await
             .problem(422, "validation_failed");
     }
-    post(&app, "edge")
+    upload_request(&app, "edge")
         .raw("text/html", YAML)
         .send()
         .await
         .problem(415, "unsupported_media_type");
-    let long = json!({"files": [{"name": "", "body": "a: 1"}], "comment": "x".repeat(513)});
-    post(&app, "edge")
-        .json(&long)
+    let long_comment = json!({"files": [{"name": "", "body": "a: 1"}], "comment": "x".repeat(513)});
+    upload_request(&app, "edge")
+        .json(&long_comment)
         .send()
         .await
         .problem(422, "validation_failed");
@@ -274,7 +282,7 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
 async fn failed_preconditions_create_no_version() {
     let app = TestApp::new();
     let with_header = |header: &'static str, value: &str, body: &'static str| {
-        post(&app, "edge")
+        upload_request(&app, "edge")
             .header(header, value)
             .raw("text/yaml", body)
             .send()
@@ -328,7 +336,11 @@ async fn differences_of_two_versions_are_shown_by_file() {
     let app = TestApp::new();
     let files = |body: &str| json!({"files": [{"name": "a.yaml", "body": body}, {"name": "b", "body": "x: 1\n"}]});
     for body in ["password: one\n", "password: two\n"] {
-        post(&app, "edge").json(&files(body)).send().await.ok(201);
+        upload_request(&app, "edge")
+            .json(&files(body))
+            .send()
+            .await
+            .ok(201);
     }
     let diff = app
         .get("/configurations/edge/diff?from=1&to=2")

@@ -15,7 +15,7 @@ use crate::collector;
 const COMMENT_BYTES_MAX: usize = 512;
 
 /// Accepted media types of raw YAML. All are stored and offered to agents as `text/yaml`.
-const YAML: [&str; 4] = [
+const YAML_MEDIA_TYPES: [&str; 4] = [
     "text/yaml",
     "application/yaml",
     "application/x-yaml",
@@ -44,7 +44,7 @@ pub(crate) struct NewVersion {
     allow_empty: bool,
 }
 
-/// A file: either `body` or `body_base64`.
+/// A file to upload. Exactly one of `body` and `body_base64` must be set.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewFile {
@@ -74,21 +74,21 @@ impl Upload {
         allow_empty: Option<bool>,
     ) -> Result<Upload, Problem> {
         let media = write.media_type();
-        let upload = if YAML.contains(&&*media) {
+        let upload = if YAML_MEDIA_TYPES.contains(&&*media) {
             let file = File {
                 name: String::new(),
                 content_type: "text/yaml".to_owned(),
                 body: write.body.clone(),
             };
             Upload {
-                files: collect(vec![file])?,
+                files: validate_file_set(vec![file])?,
                 comment: comment.unwrap_or_default(),
                 allow_empty: allow_empty.unwrap_or(false),
             }
         } else if media == "application/json" {
             let form: NewVersion = write.json()?;
             Upload {
-                files: read_files(form.files)?,
+                files: decode_files(form.files)?,
                 comment: comment.unwrap_or(form.comment),
                 allow_empty: allow_empty.unwrap_or(form.allow_empty),
             }
@@ -98,20 +98,20 @@ impl Upload {
                 "send the bytes as text/yaml, or files as application/json",
             ));
         };
-        upload.checked()
+        upload.validate_comment()
     }
 
-    /// Converts a version that is part of a larger request.
+    /// Converts a version that is embedded in another JSON request.
     pub(crate) fn of(form: NewVersion) -> Result<Upload, Problem> {
         let upload = Upload {
-            files: read_files(form.files)?,
+            files: decode_files(form.files)?,
             comment: form.comment,
             allow_empty: form.allow_empty,
         };
-        upload.checked()
+        upload.validate_comment()
     }
 
-    fn checked(self) -> Result<Upload, Problem> {
+    fn validate_comment(self) -> Result<Upload, Problem> {
         if self.comment.len() > COMMENT_BYTES_MAX {
             return Err(Problem::at(
                 Code::ValidationFailed,
@@ -174,7 +174,7 @@ impl Draft {
         }
         let form: ConfigurationDraft = write.json()?;
         Ok(Draft {
-            files: read_files(form.files)?,
+            files: decode_files(form.files)?,
             agents: CheckScope {
                 group: agents.group.or(form.group),
                 selector: agents.selector.or(form.selector),
@@ -183,15 +183,15 @@ impl Draft {
     }
 }
 
-fn read_files(files: Vec<NewFile>) -> Result<Files, Problem> {
+fn decode_files(files: Vec<NewFile>) -> Result<Files, Problem> {
     let files = files.into_iter().enumerate();
-    let files: Result<Vec<File>, Problem> = files.map(|(at, file)| file.read(at)).collect();
-    collect(files?)
+    let files: Result<Vec<File>, Problem> = files.map(|(index, file)| file.decode(index)).collect();
+    validate_file_set(files?)
 }
 
 impl NewFile {
-    fn read(self, at: usize) -> Result<File, Problem> {
-        let pointer = |field: &str| format!("/files/{at}/{field}");
+    fn decode(self, index: usize) -> Result<File, Problem> {
+        let pointer = |field: &str| format!("/files/{index}/{field}");
         let is_text = self.body.is_some();
         let body = match (self.body, self.body_base64) {
             (Some(text), None) => Bytes::from(text),
@@ -209,16 +209,16 @@ impl NewFile {
                 ));
             }
         };
-        let by_name = || collector::content_type(&self.name, is_text).to_owned();
+        let type_from_name = || collector::content_type(&self.name, is_text).to_owned();
         Ok(File {
-            content_type: self.content_type.unwrap_or_else(by_name),
+            content_type: self.content_type.unwrap_or_else(type_from_name),
             name: self.name,
             body,
         })
     }
 }
 
-fn collect(files: Vec<File>) -> Result<Files, Problem> {
+fn validate_file_set(files: Vec<File>) -> Result<Files, Problem> {
     Files::new(files).map_err(|error| match error {
         FilesError::TooLarge => Problem::new(
             Code::PayloadTooLarge,

@@ -1,18 +1,18 @@
-//! The targets `agents` and `filter`, and the pace of restarts.
+//! Tests of dispatches with the targets `agents` and `filter`, and of restarts in batches.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentUpdate, ReleaseReason};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::tests::post;
+use super::tests::post_dispatch;
 use crate::api::testing::TestApp;
 
 fn restart(target: Value) -> Value {
     json!({"action": {"restart": {}}, "target": target})
 }
 
-fn agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
+fn add_agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
     (1..=count)
         .map(|n| app.agent(n, &[("env", "prod")]))
         .collect()
@@ -21,12 +21,13 @@ fn agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
 #[tokio::test]
 async fn only_connected_and_capable_agents_get_a_delivery() {
     let app = TestApp::new();
-    let uids = agents(&app, 4);
+    let uids = add_agents(&app, 4);
     app.agent(5, &[("env", "test")]);
     app.release(uids[1], ReleaseReason::Lost);
     app.report(
         uids[2],
         AgentUpdate {
+            // Only `ReportsStatus`, so the agent accepts no instructions.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
@@ -39,13 +40,13 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
     ] {
         let mut form = restart(target);
         form["max_affected"] = json!(0);
-        post(&app, form.clone())
+        post_dispatch(&app, form.clone())
             .await
             .problem(409, "too_many_affected");
         form["max_affected"] = json!(1);
         let dry_run = app.write(Method::POST, "/dispatches?dry_run=true");
         let dry_run = dry_run.json(&form).send().await.ok(200);
-        let created = post(&app, form).await.ok(202);
+        let created = post_dispatch(&app, form).await.ok(202);
         for body in [&dry_run, &created] {
             assert_eq!(body["eligible"], 1);
             assert_eq!(body["skipped"], skipped);
@@ -53,22 +54,22 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
         assert_eq!(created["counts"]["queued"], 1);
         assert_eq!(created["deliveries"][0]["agent"], json!(uids[0]));
     }
-    let none = post(&app, restart(json!({"agents": [uids[1]]}))).await;
-    assert_eq!(none.ok(202)["state"], "done");
+    let only_offline = post_dispatch(&app, restart(json!({"agents": [uids[1]]}))).await;
+    assert_eq!(only_offline.ok(202)["state"], "done");
 }
 
 #[tokio::test]
 async fn replaying_a_large_dispatch_adds_no_agents() {
     let app = TestApp::new();
-    agents(&app, 600);
+    add_agents(&app, 600);
     let mut form = restart(json!({"filter": "env=prod"}));
     form["max_affected"] = json!(600);
-    for newcomer in [601, 602] {
+    for new_agent in [601, 602] {
         let request = app.write(Method::POST, "/dispatches").json(&form);
         let created = request.header("idempotency-key", "k").send().await.ok(202);
         assert_eq!(created["counts"]["queued"], 600);
         assert_eq!(created["expanding"], false);
-        app.agent(newcomer, &[("env", "prod")]);
+        app.agent(new_agent, &[("env", "prod")]);
     }
     let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
     let audit = audit.send().await.ok(200);
@@ -78,19 +79,22 @@ async fn replaying_a_large_dispatch_adds_no_agents() {
 #[tokio::test]
 async fn only_restarts_of_more_than_ten_agents_have_batches() {
     let app = TestApp::new();
-    let uids = agents(&app, 11);
-    let all = json!({"filter": "*"});
+    let uids = add_agents(&app, 11);
+    let all_agents = json!({"filter": "*"});
     for (form, has_batches) in [
-        (restart(all.clone()), true),
+        (restart(all_agents.clone()), true),
         (restart(json!({"selector": "*"})), true),
         (restart(json!({"agents": uids[..10]})), false),
         (
-            json!({"action": {"restart": {}}, "target": all, "pace": "all-at-once"}),
+            json!({"action": {"restart": {}}, "target": all_agents, "pace": "all-at-once"}),
             false,
         ),
-        (json!({"action": {"push_config": {}}, "target": all}), false),
+        (
+            json!({"action": {"push_config": {}}, "target": all_agents}),
+            false,
+        ),
     ] {
-        let created = post(&app, form).await.ok(202);
+        let created = post_dispatch(&app, form).await.ok(202);
         assert_eq!(created["progress"]["batch"] == 0, has_batches, "{created}");
     }
 }
@@ -109,7 +113,7 @@ async fn invalid_targets_are_refused() {
         (json!({"selector": "*", "except": [uid]}), "/target"),
         (json!({"filter": "*", "agents": [uid]}), "/target"),
     ] {
-        let refused = post(&app, restart(target)).await;
+        let refused = post_dispatch(&app, restart(target)).await;
         let refused = refused.problem(422, "validation_failed");
         assert_eq!(refused["errors"][0]["pointer"], pointer);
     }

@@ -16,11 +16,11 @@ use crate::live::state::AgentState;
 pub(super) struct Recipients {
     /// The agents that get the instruction.
     pub(super) agents: Vec<InstanceUid>,
-    /// How many of these are not connected, and get it when they connect.
+    /// The number of `agents` that are not connected. They receive the instruction when they connect.
     disconnected: u32,
-    /// Agents that are skipped because they are unknown or not connected.
+    /// The number of agents that are skipped because they are unknown or not connected.
     pub(super) offline: u32,
-    /// Agents that are skipped because they lack the capability.
+    /// The number of agents that are skipped because they lack the capability.
     pub(super) incapable: u32,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct DispatchDryRun {
     dry_run: bool,
     /// Agents that would get the instruction.
     eligible: usize,
-    /// The other agents of the target.
+    /// The targeted agents that would not get the instruction, by reason.
     skipped: Vec<SkippedAgents>,
 }
 
@@ -96,8 +96,8 @@ impl Recipients {
     ///
     /// # Errors
     ///
-    /// 409 `too_many_affected`.
-    pub(super) fn check(&self, max_affected: Option<usize>) -> Result<(), Problem> {
+    /// Returns 409 `too_many_affected` if there are more.
+    pub(super) fn check_max_affected(&self, max_affected: Option<usize>) -> Result<(), Problem> {
         let eligible = self.agents.len();
         match max_affected {
             Some(max) if eligible > max => Err(Problem::at(

@@ -49,7 +49,7 @@ pub(crate) struct DispatchSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     eligible: Option<u32>,
-    /// The other agents of its target.
+    /// The targeted agents that the bulk action skipped, by reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     skipped: Option<Vec<SkippedAgents>>,
@@ -84,7 +84,7 @@ pub(crate) struct DispatchBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     eligible: Option<u32>,
-    /// The other agents of its target.
+    /// The targeted agents that the bulk action skipped, by reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     skipped: Option<Vec<SkippedAgents>>,
@@ -126,7 +126,7 @@ pub(crate) struct DispatchTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     selector: Option<Arc<str>>,
-    /// The number of uids in the list `agents`. The deliveries name those that were not skipped.
+    /// The number of distinct UIDs in the `agents` list of the request. Each agent that was not skipped has a delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     listed: Option<u32>,
@@ -174,7 +174,7 @@ impl DispatchProgress {
     }
 }
 
-/// Deliveries by state.
+/// The number of deliveries in each state.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = DeliveryCounts)]
 pub(crate) struct DeliveryCountsBody {
@@ -212,7 +212,7 @@ impl DispatchSummary {
             DispatchState::Done { finished_ms, .. } => ("done", Some(rfc3339(finished_ms))),
         };
         DispatchSummary {
-            action: action(&dispatch.action),
+            action: action_body(&dispatch.action),
             counts: DeliveryCountsBody {
                 cancelled: counts.cancelled,
                 expired: counts.expired,
@@ -228,7 +228,7 @@ impl DispatchSummary {
             finished_at,
             id: dispatch.id.to_string(),
             state,
-            target: target(&dispatch.target),
+            target: target_body(&dispatch.target),
             progress: bulk.map(DispatchProgress::of),
             eligible: bulk.map(|bulk| bulk.eligible),
             skipped: bulk.map(|bulk| skipped(bulk.offline, bulk.incapable)),
@@ -236,16 +236,16 @@ impl DispatchSummary {
     }
 }
 
-fn action(action: &Action) -> DispatchAction {
-    let none = DispatchAction::default();
+fn action_body(action: &Action) -> DispatchAction {
+    let empty = DispatchAction::default();
     match action {
         Action::Restart => DispatchAction {
             restart: Some(EmptyObject {}),
-            ..none
+            ..empty
         },
         Action::PushConfig => DispatchAction {
             push_config: Some(EmptyObject {}),
-            ..none
+            ..empty
         },
         Action::CustomMessage {
             capability,
@@ -256,12 +256,12 @@ fn action(action: &Action) -> DispatchAction {
                 capability: redact::shared(capability),
                 r#type: redact::shared(message_type),
             }),
-            ..none
+            ..empty
         },
     }
 }
 
-fn target(target: &Target) -> DispatchTarget {
+fn target_body(target: &Target) -> DispatchTarget {
     let mut body = DispatchTarget {
         selector: target
             .selector()
@@ -283,6 +283,7 @@ fn target(target: &Target) -> DispatchTarget {
     body
 }
 
+/// Builds the representation of a dispatch with one page of its deliveries, starting after the agent `after`.
 pub(super) fn with_deliveries(
     view: &View,
     dispatch: &Arc<Dispatch>,

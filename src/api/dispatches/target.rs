@@ -22,26 +22,28 @@ use crate::api::extract::WriteRequest;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 
-/// The limit for uids in `agents`.
+/// Maximum number of UIDs in `agents`.
 const AGENTS_MAX: usize = 10_000;
 
-/// The limit for uids in `except`.
+/// Maximum number of UIDs in `except`.
 const EXCEPT_MAX: usize = 1_000;
 
 /// The number of entries that are proposed concurrently when adding agents, so that they share a log write.
 const CONCURRENT_ADDS: usize = 16;
 
-/// Maximum attempts per entry while old deliveries are being evicted. Each attempt removes about 250.
+/// Maximum number of attempts to add one chunk of agents. If there is no room, each attempt evicts about 250 old
+/// deliveries.
 const ADD_ATTEMPTS: usize = 8;
 
-/// Exactly one of `agent`, `selector`, `agents` and `filter`.
+/// The agents that receive the instruction. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewTarget {
-    /// An instance uid. The dispatch waits for the agent until it expires.
+    /// An instance uid. If the agent is not connected, the instruction stays queued until the dispatch expires.
     #[schema(format = "uuid")]
     agent: Option<String>,
-    /// All agents that match. The dispatch waits for those that are not connected until it expires.
+    /// All agents that match. For those that are not connected, the instruction stays queued until the dispatch
+    /// expires.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
     /// Instance uids. Agents that are not connected are skipped.
@@ -71,7 +73,8 @@ impl NewTarget {
     ///
     /// # Errors
     ///
-    /// 422 for an invalid uid, selector or filter, for too many uids, and for fields that do not belong together.
+    /// Returns 422 for an invalid uid, selector or filter, for too many uids, and for fields that do not belong
+    /// together.
     pub(super) async fn resolve(
         self,
         api: &Api,
@@ -89,7 +92,7 @@ impl NewTarget {
             }
             (None, Some(text), None, None, None) => {
                 let selector = parse_selector(&text, "/target/selector")?;
-                let chosen = selected(api, &selector).await;
+                let chosen = matching_agents(api, &selector).await;
                 Ok((TargetChoice::Many(Selection::Selector(selector)), chosen))
             }
             (None, None, Some(texts), None, None) => {
@@ -101,7 +104,7 @@ impl NewTarget {
             }
             (None, None, None, Some(text), except) => {
                 let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
-                // Only operators and administrators get here, and filters treat both alike.
+                // Only operators and administrators can create dispatches, and filters work the same for both roles.
                 let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
                 let matching = api.scan(move |index| {
                     let agents = index.agents(None).filter(|agent| filter.matches(agent));
@@ -174,7 +177,7 @@ fn parse_uids(
         .collect()
 }
 
-async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
+async fn matching_agents(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
     let view = api.backend.view();
     let search = view.fleet.search(Some(selector));
     let (mut found, mut after) = (Vec::new(), None);
@@ -191,7 +194,7 @@ async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
 
 /// Adds a fixed set of agents to a dispatch, and returns the updated dispatch.
 ///
-/// A retry with the same idempotency key resumes an interrupted request, but cannot change a complete set.
+/// A retry with the same idempotency key resumes an interrupted request, but adds no agents once all have been added.
 ///
 /// # Errors
 ///
@@ -220,12 +223,12 @@ pub(super) async fn add_agents(
             break;
         }
         let steps = chunk.chunks(DELIVERIES_STEP);
-        try_join_all(steps.map(|step| add(api, write, created.id, step))).await?;
+        try_join_all(steps.map(|step| propose_add(api, write, created.id, step))).await?;
     }
     Ok(current())
 }
 
-async fn add(
+async fn propose_add(
     api: &Api,
     write: &WriteRequest,
     dispatch: DispatchId,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::testing::{TestApp, TestResponse};
 
-pub(super) async fn post(app: &TestApp, body: Value) -> TestResponse {
+pub(super) async fn post_dispatch(app: &TestApp, body: Value) -> TestResponse {
     app.write(Method::POST, "/dispatches")
         .json(&body)
         .send()
@@ -19,7 +19,7 @@ pub(super) async fn post(app: &TestApp, body: Value) -> TestResponse {
 async fn restart_of_one_agent_is_accepted_with_a_location() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
-    let response = post(
+    let response = post_dispatch(
         &app,
         json!({"action": {"restart": {}}, "target": {"agent": uid}}),
     )
@@ -69,48 +69,54 @@ async fn invalid_dispatches_are_rejected() {
     let uid = app.agent(1, &[]);
     let restart = |target: Value| json!({"action": {"restart": {}}, "target": target});
     let unknown = InstanceUid::from_u128(9);
-    post(&app, restart(json!({"agent": unknown})))
+    post_dispatch(&app, restart(json!({"agent": unknown})))
         .await
         .problem(404, "agent_not_found");
-    post(&app, restart(json!({"agent": "x"})))
+    post_dispatch(&app, restart(json!({"agent": "x"})))
         .await
         .problem(422, "validation_failed");
-    post(&app, restart(json!({"selector": "a=("})))
+    post_dispatch(&app, restart(json!({"selector": "a=("})))
         .await
         .problem(422, "invalid_selector");
-    post(&app, restart(json!({})))
+    post_dispatch(&app, restart(json!({})))
         .await
         .problem(422, "validation_failed");
     app.report(
         uid,
         AgentUpdate {
+            // Only `ReportsStatus`, so the agent accepts no instructions.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
     );
-    post(&app, restart(json!({"agent": uid})))
+    post_dispatch(&app, restart(json!({"agent": uid})))
         .await
         .problem(409, "lacks_capability");
     let push = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    post(&app, push).await.problem(409, "lacks_capability");
+    post_dispatch(&app, push)
+        .await
+        .problem(409, "lacks_capability");
     let message = |capability: &str, data: &str| {
         json!({
             "action": {"custom_message": {"capability": capability, "type": "t", "data_base64": data}},
             "target": {"agent": uid},
         })
     };
-    post(&app, message("c", ""))
+    post_dispatch(&app, message("c", ""))
         .await
         .problem(409, "lacks_capability");
     for (capability, data) in [("", ""), ("c", "%%")] {
-        post(&app, message(capability, data))
+        post_dispatch(&app, message(capability, data))
             .await
             .problem(422, "validation_failed");
     }
+    // The expiry must be between one second and seven days.
     for seconds in [0, 604_801] {
         let mut body = restart(json!({"agent": uid}));
         body["expires_in_seconds"] = json!(seconds);
-        post(&app, body).await.problem(422, "validation_failed");
+        post_dispatch(&app, body)
+            .await
+            .problem(422, "validation_failed");
     }
     app.get("/dispatches/77")
         .await
@@ -134,12 +140,13 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
     app.report(
         incapable,
         AgentUpdate {
+            // Only `ReportsStatus`, so the agent accepts no instructions.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
     );
     let restart = |max: usize| json!({"action": {"restart": {}}, "target": {"selector": "*"}, "max_affected": max});
-    let refused = post(&app, restart(2)).await;
+    let refused = post_dispatch(&app, restart(2)).await;
     let refused = refused.problem(409, "too_many_affected");
     assert_eq!(refused["detail"], "3 agents would get this, 2 are allowed");
     let dry_run = app
@@ -154,7 +161,7 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
     );
     let list = app.get("/dispatches").await.ok(200);
     assert_eq!(list["items"], json!([]));
-    post(&app, restart(3)).await.ok(202);
+    post_dispatch(&app, restart(3)).await.ok(202);
 }
 
 /// Expands a dispatch with a selector, as the delivery task does.
@@ -173,11 +180,12 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     app.report(
         incapable,
         AgentUpdate {
+            // Only `ReportsStatus`, so the agent accepts no instructions.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
     );
-    let body = post(
+    let body = post_dispatch(
         &app,
         json!({"action": {"restart": {}}, "target": {"selector": "x=y"}}),
     )
@@ -193,7 +201,7 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
         app.get(&format!("/dispatches/{id}")).await.ok(200)["state"],
         "done"
     );
-    let body = post(
+    let body = post_dispatch(
         &app,
         json!({"action": {"restart": {}}, "target": {"selector": "*"}}),
     )
@@ -216,7 +224,7 @@ async fn deliveries_are_paged_and_cancelled() {
     for number in 1..=300 {
         app.agent(number, &[]);
     }
-    let body = post(
+    let body = post_dispatch(
         &app,
         json!({"action": {"restart": {}}, "target": {"selector": "*"}}),
     )
@@ -251,7 +259,7 @@ async fn dispatches_are_listed_newest_first() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     for _ in 0..3 {
-        post(
+        post_dispatch(
             &app,
             json!({"action": {"push_config": {}}, "target": {"agent": uid}}),
         )

@@ -1,4 +1,6 @@
-//! Turns the difference between two states into events. Objects have the same form as in list responses.
+//! Compares two states of the cluster and creates an event for each change.
+//!
+//! The object in an event has the same JSON form as in list responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,8 +59,9 @@ impl Observation {
         Some((leader, self.status.term))
     }
 
-    /// Returns the node properties that cause an event when they change. Lag and sessions change all the time.
-    fn node(&self, id: NodeId) -> impl PartialEq {
+    /// Returns the node properties that cause an event when they change. Lag and session counts are excluded, because
+    /// they change constantly.
+    fn node_properties(&self, id: NodeId) -> impl PartialEq {
         let fleet = &self.view.fleet;
         let roles =
             [&self.status.voters, &self.status.learners].map(|members| members.contains(&id));
@@ -79,14 +82,15 @@ pub(super) fn between(
     agents: Vec<AgentChange>,
 ) -> EventBatch {
     let (from, id) = (old.id(), new.id());
-    let touched = api.journal.take(from.index, id.index);
-    let is_journal_complete = touched.is_some();
+    let changed_subjects = api.journal.take(from.index, id.index);
+    let is_journal_complete = changed_subjects.is_some();
     let mut builder = BatchBuilder {
         old,
         new,
         events: Vec::new(),
-        unreported: touched.unwrap_or_default(),
+        unreported: changed_subjects.unwrap_or_default(),
     };
+    // Tracks whether the batch has changes that no log entry caused, such as an agent that became stale.
     let mut has_unlogged = from.index == id.index;
     builder.add_cluster();
     has_unlogged |= !builder.events.is_empty();
@@ -102,7 +106,7 @@ pub(super) fn between(
     if new.summary.differs_from(&old.summary) {
         builder.add(LiveKind::SummaryChanged, &new.summary);
     }
-    let is_invisible = |subject: &Subject| {
+    let is_unlisted_agent = |subject: &Subject| {
         let Subject::Agent(uid) = subject else {
             return false;
         };
@@ -116,7 +120,7 @@ pub(super) fn between(
         id,
         wall_ms: new.now.wall_ms,
         has_unlogged: has_unlogged && !builder.events.is_empty(),
-        hides_changes: !is_journal_complete || !builder.unreported.keys().all(is_invisible),
+        hides_changes: !is_journal_complete || !builder.unreported.keys().all(is_unlisted_agent),
         events: builder.events,
     }
 }
@@ -125,7 +129,7 @@ struct BatchBuilder<'a> {
     old: &'a Observation,
     new: &'a Observation,
     events: Vec<LiveEvent>,
-    /// Objects that the log has touched and that have no event yet.
+    /// The objects that log entries have changed but that have no event yet, each with the index of its first change.
     unreported: BTreeMap<Subject, u64>,
 }
 
@@ -137,15 +141,21 @@ impl BatchBuilder<'_> {
 
     fn add_cluster(&mut self) {
         let Self { old, new, .. } = *self;
-        let [before, after] = [old, new].map(|state| cluster::ids(&state.view, &state.status));
+        let [before, after] =
+            [old, new].map(|state| cluster::member_ids(&state.view, &state.status));
         for &id in before
             .union(&after)
-            .filter(|id| old.node(**id) != new.node(**id))
+            .filter(|id| old.node_properties(**id) != new.node_properties(**id))
         {
             if after.contains(&id) {
                 let sessions = new.index.count_owned(id);
-                let node =
-                    cluster::node(&new.view, &new.status, &Progress::default(), id, sessions);
+                let node = cluster::describe_node(
+                    &new.view,
+                    &new.status,
+                    &Progress::default(),
+                    id,
+                    sessions,
+                );
                 self.add(LiveKind::NodeChanged, &node);
             } else {
                 self.add(
@@ -171,12 +181,14 @@ impl BatchBuilder<'_> {
             let [before, after] = [old, new].map(|fleet| fleet.configuration(&name));
             match after {
                 None => self.add(LiveKind::ConfigurationDeleted, &json!({"name": name})),
-                // Only old versions were removed.
+                // The newest version is unchanged, so only old versions were removed. This needs no event.
                 Some(after)
                     if before
                         .is_some_and(|before| before.versions.last() == after.versions.last()) => {}
                 Some(after) => {
-                    let users = users.get_or_insert_with(|| configurations::users(&self.new.index));
+                    let users = users.get_or_insert_with(|| {
+                        configurations::users_by_configuration(&self.new.index)
+                    });
                     let item = configurations::response::ConfigurationSummary::of(
                         after,
                         users.remove(&name).unwrap_or_default(),
@@ -191,7 +203,7 @@ impl BatchBuilder<'_> {
     fn add_groups(&mut self) {
         let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
         let names = new.changed_groups(old);
-        let mut member_counts = groups::of_groups(&self.new.index, &names);
+        let mut member_counts = groups::count_members_by_group(&self.new.index, &names);
         for name in names {
             if let Some(group) = new.group(&name) {
                 let member_counts = member_counts.remove(&name).unwrap_or_default();

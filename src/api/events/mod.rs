@@ -1,4 +1,4 @@
-//! `GET /events`: the changes of the whole cluster as server-sent events. See `docs/events.md`.
+//! `GET /events`: streams the changes of the whole cluster as server-sent events. See `docs/events.md`.
 
 mod batch;
 mod publish;
@@ -20,13 +20,13 @@ use tokio::sync::OwnedSemaphorePermit;
 use utoipa::IntoParams;
 
 pub(super) use self::publish::EventBus;
-use super::agents::filter::{invalid, parse_uids, query_filter, split_list};
+use super::agents::filter::{invalid_parameter, parse_uids, query_filter, split_list};
 use super::extract::{QueryParams, ReadRequest};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::regions::RegionWatch;
 use super::{Api, auth};
-use crate::live::events::{EventId, Interest, LiveKind, Subscription};
+use crate::live::events::{EventId, EventSelection, LiveKind, Subscription};
 use crate::regions::frames::is_shared;
 
 /// The media type of the stream.
@@ -34,11 +34,11 @@ pub(super) const MEDIA_TYPE: &str = "text/event-stream";
 
 /// The idle time after which a keep-alive is sent. Proxies usually close a connection after 30 to 60 s.
 const KEEP_ALIVE_MS: u64 = 15_000;
-/// How often an idle stream checks its caller. The caller is also checked before every chunk.
-const CHECK_PERIOD_MS: u64 = 1_000;
-/// How long a stream waits for this node to reach an event id from another node.
+/// How often an idle stream authenticates its client again. The client is also authenticated before every chunk.
+const AUTH_CHECK_PERIOD_MS: u64 = 1_000;
+/// How long a resuming stream waits for this node to catch up with an event ID that another node issued.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The polling interval during that wait.
+/// The polling interval while a stream waits for this node to catch up.
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(20);
 /// The maximum number of items in `kinds`.
 const KINDS_MAX: usize = 32;
@@ -47,10 +47,10 @@ const KINDS_MAX: usize = 32;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventsQuery {
-    /// Kinds, or prefixes that end with `*`, separated by commas. The default is all. `resync` is always sent.
+    /// Comma-separated event kinds, or prefixes that end with `*`. Defaults to all kinds. `resync` is always sent.
     #[param(example = "agent.*,rollout.changed")]
     kinds: Option<String>,
-    /// Limits agent events to matching agents. One that stops matching is sent once more, with `"matches": false`.
+    /// Limits agent events to matching agents. An agent that stops matching is sent once more, with `"matches": false`.
     #[param(
         format = "ampora-selector",
         max_length = 4096,
@@ -61,24 +61,26 @@ pub(crate) struct EventsQuery {
     uids: Option<String>,
     /// Adds `delivery.changed` for the dispatch with this id.
     dispatch: Option<u64>,
-    /// Continues after the event with this id, from any node. The header `Last-Event-ID` takes precedence.
+    /// Continues after the event with this ID, which any node may have issued. The header `Last-Event-ID` takes
+    /// precedence.
     after: Option<String>,
 }
 
 impl EventsQuery {
-    fn interest(&self, role: Role) -> Result<Interest, Problem> {
+    /// Converts the query into the description of the events that the client receives.
+    fn interest(&self, role: Role) -> Result<EventSelection, Problem> {
         let patterns = split_list(self.kinds.as_deref(), "kinds", KINDS_MAX)?;
-        let covers = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
+        let matches_kind = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
             Some(prefix) => kind.as_str().starts_with(prefix),
             None => kind.as_str() == pattern,
         };
         let mut kinds = LiveKind::ALL.to_vec();
         if !patterns
             .iter()
-            .all(|pattern| kinds.iter().any(|kind| covers(pattern, kind)))
+            .all(|pattern| kinds.iter().any(|kind| matches_kind(pattern, kind)))
         {
             let valid_kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
-            return Err(invalid(
+            return Err(invalid_parameter(
                 "kinds",
                 &format!(
                     "lists prefixes such as agent.*, or {}",
@@ -89,9 +91,9 @@ impl EventsQuery {
         kinds.retain(|kind| {
             patterns.is_empty()
                 || *kind == LiveKind::DeliveryChanged
-                || patterns.iter().any(|pattern| covers(pattern, kind))
+                || patterns.iter().any(|pattern| matches_kind(pattern, kind))
         });
-        Ok(Interest {
+        Ok(EventSelection {
             role,
             kinds,
             filter: query_filter(self.filter.as_deref(), role)?,
@@ -125,7 +127,7 @@ pub(crate) async fn subscribe(
             "this node has reached its limit of event streams",
         )
     })?;
-    // A new node publishes its first state before its cluster has a lineage.
+    // Event IDs contain the lineage (identity) of the cluster. A new node first publishes before it has one.
     let lineage = api.backend.view().fleet.meta().lineage;
     if bus.head().is_none_or(|head| head.lineage != lineage) {
         api.publish().await?;
@@ -146,7 +148,7 @@ pub(crate) async fn subscribe(
         .contains(&LiveKind::RegionChanged)
         .then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), interest);
-    let written_ms = api.backend.now().boot_ms;
+    let last_write_ms = api.backend.now().boot_ms;
     let open = OpenStream {
         api,
         request,
@@ -154,7 +156,7 @@ pub(crate) async fn subscribe(
         subscription,
         regions,
         after,
-        written_ms,
+        last_write_ms,
         _slot: slot,
     };
     let chunks = stream::unfold(
@@ -176,8 +178,8 @@ struct OpenStream {
     regions: Option<RegionWatch>,
     /// The event id after which the stream resumes. It is `None` once the stream has resumed.
     after: Option<String>,
-    /// Boot time of the last chunk.
-    written_ms: u64,
+    /// The time at which the last chunk was sent, in milliseconds since boot.
+    last_write_ms: u64,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -194,7 +196,7 @@ impl OpenStream {
                 return None;
             }
             let now = self.api.backend.now();
-            let due_ms = (self.written_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
+            let due_ms = (self.last_write_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
             let regions = self
                 .regions
                 .as_mut()
@@ -210,13 +212,13 @@ impl OpenStream {
                     tokio::select! {
                         () = self.subscription.changed() => {}
                         () = closed.cancelled() => {}
-                        () = tokio::time::sleep(Duration::from_millis(due_ms.min(CHECK_PERIOD_MS))) => {}
+                        () = tokio::time::sleep(Duration::from_millis(due_ms.min(AUTH_CHECK_PERIOD_MS))) => {}
                     }
                     continue;
                 }
             };
-            self.written_ms = now.boot_ms;
-            // Agent connections share this runtime.
+            self.last_write_ms = now.boot_ms;
+            // Yield, so that a busy stream cannot starve the agent connections on this runtime.
             tokio::task::yield_now().await;
             return Some(chunk);
         }
@@ -232,7 +234,7 @@ impl OpenStream {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
             }
         };
-        // After the timeout the id is unknown, and the client gets a resync.
+        // If this node has not caught up in time, the ID is unknown here, and the client receives a `resync` event.
         let _ =
             tokio::time::timeout(CATCH_UP_TIMEOUT + self.api.settings.coalesce, caught_up).await;
         self.subscription.resume(id);

@@ -16,10 +16,11 @@ use crate::live::trend::HealthSample;
 
 /// Distributes a node's events to its open streams.
 pub(in crate::api) struct EventBus {
+    /// The buffer of recent batches, from which all streams read.
     pub(super) ring: watch::Sender<Ring>,
-    /// Ends all streams.
+    /// Cancelled to end all streams.
     pub(super) closed: CancellationToken,
-    /// The state after the last batch.
+    /// The state from which the last batch was computed. The next batch describes the changes since then.
     published: Mutex<Option<Arc<Observation>>>,
 }
 
@@ -32,15 +33,16 @@ impl EventBus {
         }
     }
 
+    /// Returns the ID of the most recently published state.
     pub(super) fn head(&self) -> Option<EventId> {
         self.ring.borrow().head()
     }
 }
 
 impl Api {
-    /// Publishes events and samples the trend until `stop`, then ends all streams.
+    /// Publishes events and records the health trend of the agents until `stop` is cancelled, then ends all streams.
     ///
-    /// It also runs without subscribers, because a client of another node may resume here.
+    /// This task also runs without subscribers, because a client of another node may resume its stream on this node.
     pub async fn publish_events(self, stop: CancellationToken) {
         let _close = self.live.bus.closed.clone().drop_guard();
         let mut ticks = tokio::time::interval(self.settings.coalesce);
@@ -71,6 +73,7 @@ impl Api {
                 None
             }
         };
+        // Holds the trimmed batches, so that they are dropped after the lock of the ring is released.
         let mut removed = Vec::new();
         bus.ring.send_if_modified(|ring| {
             let has_events = batch.is_some_and(|batch| ring.push(batch));
@@ -81,6 +84,7 @@ impl Api {
         Ok(())
     }
 
+    /// Returns the events between two observations, or `None` if nothing has changed.
     async fn compare(
         &self,
         old: &Arc<Observation>,
@@ -92,11 +96,11 @@ impl Api {
         let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
         let agents = blocking(move || AgentChange::between(&before, &after)).await?;
         if self.live.bus.ring.receiver_count() > 0 {
-            let trees = self
+            let health_trees = self
                 .live
                 .faults
                 .missing(agents.iter().map(|change| &change.agent.record));
-            self.live.faults.load(self, trees).await;
+            self.live.faults.load(self, health_trees).await;
         }
         let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));
         blocking(move || Some(batch::between(&api, &old, &new, agents))).await

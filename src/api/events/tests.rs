@@ -19,7 +19,7 @@ use crate::api::testing::live::number_of;
 /// A client of the stream.
 struct Client {
     body: BodyDataStream,
-    /// The id of the last event that had one.
+    /// The last event ID that was received.
     id: String,
     /// Everything that was received.
     text: String,
@@ -75,8 +75,10 @@ impl Client {
             .collect()
     }
 
-    /// Returns the available events as their kind and the name of their object.
-    async fn lines(&mut self) -> Vec<String> {
+    /// Returns one line per available event, with its kind, the name of its object and its reason, if any.
+    ///
+    /// The line ends with `left` if the object no longer matches the filter.
+    async fn summaries(&mut self) -> Vec<String> {
         let events = self.events().await;
         let lines = events.iter().map(|event| {
             let object = &event["object"];
@@ -116,7 +118,7 @@ async fn delete(app: &TestApp, path: &str) {
 /// Returns two nodes with the same log, each of which has published its first state.
 async fn two_nodes() -> (TestApp, TestApp) {
     let a = TestApp::upgraded(Settings::default());
-    let b = TestApp::over(&a.memory, Settings::default());
+    let b = TestApp::with_backend(&a.memory, Settings::default());
     a.agent(99, &[]);
     publish(&a).await;
     publish(&b).await;
@@ -141,7 +143,7 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
     assert_eq!(
         client.text.matches("\nid: ").count(),
         2,
-        "the start and one batch"
+        "there should be one ID at the start and one for the batch"
     );
     assert!(client.text.ends_with(&format!("}}\nid: {}\n\n", client.id)));
     let mut row = app.get("/agents?fields=row").await.ok(200)["items"][0].take();
@@ -153,7 +155,7 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
 }
 
 #[tokio::test]
-async fn each_resource_has_its_events() {
+async fn each_kind_of_resource_produces_events() {
     let app = TestApp::upgraded(Settings::default());
     let uid = app.agent(1, &[]);
     let mut client = Client::open(&app, "").await;
@@ -185,7 +187,7 @@ async fn each_resource_has_its_events() {
         assert_eq!(event["object"], app.get(list).await.ok(200)["items"][0]);
     }
     assert_eq!(
-        deliveries.lines().await,
+        deliveries.summaries().await,
         ["delivery.changed", "dispatch.changed"]
     );
 
@@ -207,7 +209,7 @@ async fn each_resource_has_its_events() {
         "group.deleted all",
         "agent.forgotten host-1",
     ];
-    assert_eq!(client.lines().await, expected);
+    assert_eq!(client.summaries().await, expected);
 }
 
 #[tokio::test]
@@ -215,16 +217,16 @@ async fn an_agent_that_stops_matching_is_sent_once_more() {
     let app = TestApp::new();
     let [one, two] = [1, 2].map(|number| app.agent(number, &[]));
     let mut filtered = Client::open(&app, "kinds=agent.*&filter=error%3Dfull").await;
-    let mut named = Client::open(&app, &format!("kinds=agent.*&uids={two}")).await;
+    let mut by_uid = Client::open(&app, &format!("kinds=agent.*&uids={two}")).await;
     for (uid, error) in [(one, "full"), (two, "slow"), (one, ""), (one, "slow")] {
         app.report_health(uid, error);
         publish(&app).await;
     }
     assert_eq!(
-        filtered.lines().await,
+        filtered.summaries().await,
         ["agent.changed host-1", "agent.changed host-1 left"]
     );
-    assert_eq!(named.lines().await, ["agent.changed host-2"]);
+    assert_eq!(by_uid.summaries().await, ["agent.changed host-2"]);
 }
 
 #[tokio::test]
@@ -235,31 +237,31 @@ async fn a_client_resumes_in_the_middle_of_a_batch_of_another_node() {
     let one = a.agent(1, &[]);
     a.report_health(one, "full");
     publish(&a).await;
-    assert_eq!(client.lines().await, ["agent.connected host-1"]);
+    assert_eq!(client.summaries().await, ["agent.connected host-1"]);
     a.report_health(one, "");
     a.report_health(a.agent(2, &[]), "full");
     a.agent(3, &[]);
     publish(&b).await;
     let mut client = Client::open(&b, &format!("{query}&after={}", client.id)).await;
     assert_eq!(
-        client.lines().await,
+        client.summaries().await,
         ["agent.connected host-1 left", "agent.connected host-2"]
     );
     let mut again = Client::open(&b, &format!("after={}", client.id)).await;
-    assert_eq!(again.lines().await, [""; 0]);
+    assert_eq!(again.summaries().await, [""; 0]);
 }
 
 #[tokio::test]
-async fn a_client_resyncs_if_it_knows_an_object_that_this_node_never_published() {
+async fn a_client_resyncs_if_it_received_an_object_that_this_node_never_published() {
     let (a, b) = two_nodes().await;
     let mut client = Client::open(&a, "").await;
     a.set_group("brief", json!({"selector": "a"})).await;
     publish(&a).await;
-    assert_eq!(client.lines().await, ["group.changed brief"]);
+    assert_eq!(client.summaries().await, ["group.changed brief"]);
     delete(&a, "/groups/brief").await;
     publish(&b).await;
     let mut client = Client::open(&b, &format!("after={}", client.id)).await;
-    assert_eq!(client.lines().await, ["resync expired"]);
+    assert_eq!(client.summaries().await, ["resync expired"]);
 }
 
 #[tokio::test]
@@ -269,11 +271,11 @@ async fn a_change_without_a_log_entry_is_not_missed() {
     a.release(a.agent(1, &[]), ReleaseReason::Drained);
     publish(&a).await;
     publish(&b).await;
-    assert_eq!(client.lines().await, ["agent.changed host-1"]);
+    assert_eq!(client.summaries().await, ["agent.changed host-1"]);
     a.advance_fleet_time(40_000);
     publish(&b).await;
     let mut client = Client::open(&b, &format!("kinds=agent.*&after={}", client.id)).await;
-    assert_eq!(client.lines().await, ["agent.disconnected host-1"]);
+    assert_eq!(client.summaries().await, ["agent.disconnected host-1"]);
 }
 
 #[tokio::test]
@@ -289,7 +291,7 @@ async fn resuming_from_an_id_with_a_later_time_still_delivers_a_leader_change() 
     publish(&b).await;
     for expected in [&["leader.changed"][..], &[]] {
         client = Client::open(&b, &format!("kinds=leader.*&after={}", client.id)).await;
-        assert_eq!(client.lines().await, expected);
+        assert_eq!(client.summaries().await, expected);
     }
 }
 
@@ -314,19 +316,19 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
         assert_eq!(
             Client::open(&app, &format!("after={id}"))
                 .await
-                .lines()
+                .summaries()
                 .await,
             [expected]
         );
     }
-    assert_eq!(client.lines().await, ["resync slow"]);
+    assert_eq!(client.summaries().await, ["resync slow"]);
     app.agent(10, &[]);
     publish(&app).await;
-    assert_eq!(client.lines().await, ["agent.connected host-10"]);
+    assert_eq!(client.summaries().await, ["agent.connected host-10"]);
 }
 
 #[tokio::test]
-async fn a_stream_is_kept_alive_and_ends_with_its_token() {
+async fn a_stream_is_kept_alive_and_ends_when_its_token_is_revoked() {
     let app = TestApp::new();
     app.token("guest", Role::Viewer, None);
     let mut client = Client::with_token(&app, "", "guest").await;
@@ -354,7 +356,7 @@ async fn a_stream_ends_when_its_user_signs_out() {
     let mut client = Client::with_header(&app, "kinds=agent.*", "cookie", cookie).await;
     app.agent(1, &[]);
     publish(&app).await;
-    assert_eq!(client.lines().await, ["agent.connected host-1"]);
+    assert_eq!(client.summaries().await, ["agent.connected host-1"]);
     session(Method::DELETE)
         .header("cookie", cookie)
         .send()
@@ -379,7 +381,7 @@ async fn streams_have_their_own_limit() {
 }
 
 #[tokio::test]
-async fn viewers_neither_read_nor_guess_secrets() {
+async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     let app = TestApp::new();
     let mut operator = Client::with_token(&app, "", "operator").await;
     let mut viewer = Client::open(&app, "").await;

@@ -1,4 +1,6 @@
 //! Counts group members and affected agents by scanning one view of the fleet.
+//!
+//! The *target version* of a group is the version that all its members should eventually run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,16 +34,16 @@ pub(crate) struct MemberCounts {
     pub(super) confirmed: usize,
     /// Members on which the assigned version failed.
     pub(super) failed: usize,
-    /// Connected members by the hash that they run.
+    /// The number of connected members that run each configuration hash.
     running: BTreeMap<ConfigHash, usize>,
 }
 
 /// Counts agents that match a group's selector but belong to other groups, by group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct TakenBy(BTreeMap<Arc<str>, usize>);
+pub(super) struct OverlapCounts(BTreeMap<Arc<str>, usize>);
 
-impl TakenBy {
-    /// Counts an agent that matches group `name` if `desired` places it in another group.
+impl OverlapCounts {
+    /// Counts an agent that matches the selector of the group `name`, if it belongs to another group.
     pub(super) fn add(&mut self, name: &str, desired: &Desired) {
         let other = desired.group.as_ref();
         if let Some(other) = other.filter(|other| *other.name != *name) {
@@ -49,7 +51,7 @@ impl TakenBy {
         }
     }
 
-    /// Returns the groups with the most such agents.
+    /// Returns the groups with the largest counts, in descending order.
     pub(super) fn largest(self) -> Vec<(Arc<str>, usize)> {
         let mut groups: Vec<_> = self.0.into_iter().collect();
         // The sort is stable, so ties stay in name order.
@@ -66,8 +68,8 @@ pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord
     version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
 }
 
-/// Returns the counts of these groups. Takes one pass over the index, unless they have no members.
-pub(crate) fn of_groups(
+/// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
+pub(crate) fn count_members_by_group(
     index: &AgentIndex,
     names: &[Arc<str>],
 ) -> BTreeMap<Arc<str>, MemberCounts> {
@@ -98,9 +100,9 @@ pub(crate) fn of_groups(
 }
 
 /// Returns the counts of one group and its overlap with others. Visits only matching agents.
-pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, TakenBy) {
+pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, OverlapCounts) {
     let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
-    let (mut counts, mut taken_by) = (MemberCounts::default(), TakenBy::default());
+    let (mut counts, mut taken_by) = (MemberCounts::default(), OverlapCounts::default());
     while let Some(agents) = scan.next().await {
         for record in agents {
             let desired = view.fleet.desired(record);
@@ -132,7 +134,8 @@ impl MemberCounts {
         }
         self.affected += usize::from(is_affected);
         let has_failed = has_failed(fleet, group, record);
-        // After a quarantine, an agent that failed with the assigned version can confirm the settled one.
+        // After a quarantine, an agent that failed with the assigned version counts as confirmed once it runs the
+        // settled (previous) version again.
         self.confirmed +=
             usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
         self.failed += usize::from(has_failed);
@@ -145,7 +148,11 @@ const RUNNING_MAX: usize = 5;
 impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub(super) fn running(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
+    pub(super) fn most_common_versions(
+        &self,
+        fleet: &Fleet,
+        group: &Group,
+    ) -> Vec<(VersionRef, usize)> {
         let mut running: Vec<_> = self.running.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
@@ -232,8 +239,9 @@ pub(crate) async fn affected_agents(before: &Fleet, after: &Fleet) -> AffectedAg
     affected
 }
 
-/// Returns whether an agent's target changes to a version that it does not run yet. This includes a
-/// revert that reaches the agent in the middle of a rollout.
+/// Returns whether an agent's target changes to a version that it does not run yet.
+///
+/// This includes an agent that a rollout has already reached when the rollout is reverted.
 pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
     // The agent's labels may have changed too.
     let previous = before.agent(record.uid);

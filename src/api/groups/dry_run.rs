@@ -46,7 +46,7 @@ impl ChangeQuery {
     }
 
     /// Adds the limit from the request body. If the query has one too, the lower one applies.
-    pub(crate) fn or_max(self, max_affected: Option<usize>) -> ChangeQuery {
+    pub(crate) fn with_max_affected(self, max_affected: Option<usize>) -> ChangeQuery {
         ChangeQuery {
             max_affected: self.max_affected.into_iter().chain(max_affected).min(),
             ..self
@@ -58,7 +58,7 @@ impl ChangeQuery {
 pub(crate) struct DryRun {
     /// The fleet after the proposal.
     pub(crate) view: View,
-    /// The result of `apply`.
+    /// The outcome of applying the proposal.
     pub(crate) outcome: Outcome,
     /// The affected agents.
     pub(crate) change: AffectedAgents,
@@ -71,18 +71,18 @@ pub(crate) struct DryRun {
 ///
 /// # Errors
 ///
-/// Returns the proposal's rejection, or 409 `too_many_affected`.
+/// Fails if the proposal would be rejected, or with 409 `too_many_affected`.
 pub(crate) async fn run_if_requested(
     api: &Api,
     query: ChangeQuery,
     write: &WriteRequest,
     proposal: &Proposal,
 ) -> Result<Option<DryRun>, Problem> {
-    run_on(api, &api.backend.view(), query, write, proposal).await
+    run_on_view(api, &api.backend.view(), query, write, proposal).await
 }
 
 /// Like [`run_if_requested`], but uses the view that the proposal was prepared for.
-pub(crate) async fn run_on(
+pub(crate) async fn run_on_view(
     api: &Api,
     view: &View,
     query: ChangeQuery,

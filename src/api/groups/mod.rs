@@ -26,7 +26,7 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::counts::{changes, of_groups};
+pub(crate) use self::counts::{changes, count_members_by_group};
 pub(crate) use self::preview::preview;
 pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange, pace_name};
 pub(crate) use self::rollback::{lift, revert};
@@ -46,7 +46,10 @@ use super::problem::{Code, Problem};
 use super::regions::PageKeys;
 use super::reject::{outcome_error, validate_name};
 
-/// Maximum number of attempts to render a change. A node that was behind has caught up after the first rejection.
+/// Maximum number of attempts to substitute the variables of a group and propose the change.
+///
+/// A proposal is rejected if it was prepared from outdated state. The node has caught up by then, so few attempts are
+/// needed.
 pub(super) const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
@@ -82,7 +85,9 @@ pub(crate) async fn list(
         .iter()
         .map(|name| (name.as_bytes().to_vec(), name.as_bytes().to_vec()))
         .collect();
-    let member_counts = api.scan(move |_| of_groups(&index, &names)).await?;
+    let member_counts = api
+        .scan(move |_| count_members_by_group(&index, &names))
+        .await?;
     let items = items
         .into_iter()
         .map(|group| {
@@ -152,7 +157,7 @@ pub(super) struct PutGroupBody {
     /// An agent belongs to the matching group with the highest priority. New groups default to 0.
     priority: Option<i32>,
     /// The version to assign, or null to remove the assignment.
-    #[serde(default, deserialize_with = "present")]
+    #[serde(default, deserialize_with = "deserialize_present")]
     #[schema(value_type = Option<NewAssignment>)]
     configuration: Option<Option<NewAssignment>>,
     /// `slow-start` or `all-at-once`.
@@ -181,13 +186,14 @@ pub(super) struct NewAssignment {
 }
 
 /// Distinguishes a null field from an absent one.
-fn present<'de, D: Deserializer<'de>>(
+fn deserialize_present<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<NewAssignment>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
 
 impl PutGroupBody {
+    /// Validates the request and converts it into a change of the group `name`.
     pub(super) fn read(
         self,
         name: Arc<str>,
@@ -242,7 +248,7 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     let name = validate_name(&name)?;
     let body: PutGroupBody = write.json()?;
-    let query = query.or_max(body.max_affected);
+    let query = query.with_max_affected(body.max_affected);
     let allow_missing = body.allow_missing;
     let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
     let is_new = current_revision(&api, &name).is_none();
@@ -255,13 +261,13 @@ pub(crate) async fn put(
             .clone()
             .prepare(&api, &view.fleet, &BTreeMap::new())
             .await?;
-        // A rejection is left for `apply`.
+        // A rejection by the local copy is ignored here, because the replicated fleet decides.
         let applied_copy =
             dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
         if !allow_missing && let Ok((after, _)) = applied_copy {
             prepared.check_components(&api, &after.fleet, &name).await?;
         }
-        let dry_run = dry_run::run_on(&api, &view, query, &write, &prepared.proposal).await?;
+        let dry_run = dry_run::run_on_view(&api, &view, query, &write, &prepared.proposal).await?;
         if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
             return dry_run_response(&api, dry_run).await;
         }
@@ -288,6 +294,7 @@ async fn change_group(
     changed_response(api, write.propose(api, proposal).await?.outcome).await
 }
 
+/// Builds the response to a committed change of a group.
 async fn changed_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
     let Outcome::Group { group, created } = outcome else {
         return Err(outcome_error(outcome));
@@ -313,7 +320,7 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     Ok(Json(body).into_response())
 }
 
-/// `DELETE /groups/{name}`: its agents go to the next group that matches them.
+/// `DELETE /groups/{name}`: deletes a group. Its agents move to the next group that matches them.
 pub(crate) async fn delete(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,

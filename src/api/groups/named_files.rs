@@ -12,13 +12,13 @@ use crate::view::redact;
 
 /// Maximum number of distinct effective configurations to read.
 const SAMPLE_SIZE: usize = 4;
-/// Total timeout for reading them; some are on other nodes.
+/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
-    let version = with_unnamed_file(fleet, group)?;
-    let reported = tokio::time::timeout(READ_TIMEOUT, reported_name(api, fleet, group)).await;
+    let version = target_with_unnamed_file(fleet, group)?;
+    let reported = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group)).await;
     let name = reported.ok().flatten()?;
     let (configuration, number) = (&version.configuration, version.version);
     Some(format!(
@@ -29,7 +29,7 @@ pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<S
 }
 
 /// Returns the group's target version if it contains an unnamed file.
-fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
+fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
     let version = fleet.target_version(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
     let mut versions = configuration.versions.iter();
@@ -39,7 +39,7 @@ fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionR
 }
 
 /// Returns a file name from a member whose effective configuration has only named files.
-async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let stride = fleet.search(Some(&group.selector)).stride(None, STRIDE);
     let mut read_hashes = Vec::new();
     for record in stride.agents {

@@ -14,7 +14,7 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::counts::{TakenBy, changes, is_outdated};
+use super::counts::{OverlapCounts, changes, is_outdated};
 use super::render::GroupChange;
 use super::response::{GroupAgents, GroupVersion};
 use super::scan::AgentScan;
@@ -50,7 +50,7 @@ pub(crate) struct PreviewQuery {
 
 impl PreviewQuery {
     /// Returns the proposed change, or `None` to preview the current group.
-    fn change(&self, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
+    fn proposed_change(&self, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
         let is_change =
             self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
         if !is_change {
@@ -118,6 +118,7 @@ pub(crate) struct Preview {
 /// An agent in a group preview.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct PreviewAgent {
+    /// Whether the agent's configuration would change.
     changes: bool,
     /// The agent's current target version.
     from: Option<GroupVersion>,
@@ -137,7 +138,7 @@ struct FleetComparison {
     before: Fleet,
     after: Fleet,
     name: Arc<str>,
-    /// Whether anything is proposed.
+    /// Whether the query proposes a change. If not, `before` and `after` are equal.
     is_change: bool,
 }
 
@@ -200,12 +201,12 @@ pub(crate) async fn preview(
     let view = api.backend.view();
     let (selector, role) = (query.selector.as_deref(), reader.caller.role);
     probing::authorize(&view.fleet, selector, role, "/query/selector").await?;
-    let fleets = compare(&api, &view, &query, &name).await?;
+    let fleets = compare_fleets(&api, &view, &query, &name).await?;
     let (mut matched, mut would_change, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();
     let (mut last, mut has_more) = (None, false);
     let mut scan = AgentScan::of_change(&fleets.before, &fleets.after, Some(&name));
-    let mut overlap = TakenBy::default();
+    let mut overlap = OverlapCounts::default();
     let group = fleets.after.group(&name);
     while let Some(agents) = scan.next().await {
         for record in agents {
@@ -249,14 +250,15 @@ pub(crate) async fn preview(
     }))
 }
 
-async fn compare(
+/// Applies the change in the query, if any, to a copy of the fleet, and returns both states.
+async fn compare_fleets(
     api: &Api,
     view: &View,
     query: &PreviewQuery,
     name: &Arc<str>,
 ) -> Result<FleetComparison, Problem> {
     let exists = view.fleet.group(name).is_some();
-    let Some(group) = query.change(name, exists)? else {
+    let Some(group) = query.proposed_change(name, exists)? else {
         if !exists {
             let detail =
                 format_args!("there is no group {name:?}: specify a selector to preview it");

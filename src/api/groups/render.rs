@@ -1,4 +1,6 @@
-//! Prepares the change of a group: renders its version with its variables, and checks the result.
+//! Prepares a change to a group: renders the assigned version, and checks the result.
+//!
+//! Rendering replaces each `${ampora:NAME}` in the files with the value of the group's variable.
 
 use std::collections::BTreeMap;
 
@@ -20,14 +22,14 @@ use crate::view::redact::REPLACEMENT;
 #[derive(Clone, Debug)]
 pub(crate) struct GroupChange {
     pub(crate) group: PutGroup,
-    /// The new variables; `None` keeps them.
+    /// The new variables; `None` keeps the current variables.
     pub(crate) variables: Option<Variables>,
 }
 
 /// A change that is ready to be proposed.
 pub(crate) struct PreparedChange {
     pub(crate) proposal: Proposal,
-    /// The rendered files, unless the group already has them.
+    /// The rendered files, or `None` if the group's target version does not change.
     new_files: Option<(VersionRef, Files)>,
 }
 
@@ -42,12 +44,12 @@ pub(super) fn validate(values: &Variables) -> Result<(), Problem> {
 }
 
 impl GroupChange {
-    /// Builds the proposal. `loaded` has files that need not be read from the store.
+    /// Builds the proposal. Files in `loaded` are used instead of reading them from the store.
     ///
     /// # Errors
     ///
-    /// Returns 409 `variables_missing`, or 422 if the rendered files are invalid. An unknown version
-    /// is left for `apply`, because this node may be behind.
+    /// Returns 409 `variables_missing`, or 422 if the rendered files are invalid. An unknown version is not an error
+    /// here, because this node may be behind. It is detected when the proposal is applied.
     pub(crate) async fn prepare(
         self,
         api: &Api,
@@ -96,7 +98,7 @@ impl GroupChange {
         })
     }
 
-    /// Replaces "the newest version" with its number, so that further uploads cannot outdate the change.
+    /// Replaces "the newest version" with its number, so that concurrent uploads cannot cause another rejection.
     pub(super) fn pin_version(&mut self, fleet: &Fleet) {
         if let Assign::Version {
             configuration,
@@ -117,7 +119,7 @@ impl PreparedChange {
         files.map(|file| file.body.len()).sum()
     }
 
-    /// Rejects the change if the members of the group in `after` lack components of the new files.
+    /// Rejects the change if the members of the group in `after` lack components that the new files require.
     pub(crate) async fn check_components(
         &self,
         api: &Api,

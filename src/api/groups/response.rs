@@ -9,7 +9,7 @@ use ampora_raft::records::{Candidate, Group, Pace, Quarantined, Role, VersionRef
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::counts::{AffectedAgents, MemberCounts, TakenBy};
+use super::counts::{AffectedAgents, MemberCounts, OverlapCounts};
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
@@ -49,6 +49,7 @@ pub(crate) struct GroupBody {
     /// The number of members.
     matched: usize,
     name: Arc<str>,
+    /// The version that is being rolled out.
     next: Option<GroupVersion>,
     /// `slow-start` or `all-at-once`.
     pace: &'static str,
@@ -66,6 +67,7 @@ pub(crate) struct GroupBody {
     /// The five most common versions among connected members.
     running: Vec<RunningVersion>,
     selector: Arc<str>,
+    /// The version that members run until a rollout of `next` reaches them.
     settled: Option<GroupVersion>,
     /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
     /// list items.
@@ -83,7 +85,7 @@ pub(crate) struct GroupBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) warnings: Option<Vec<String>>,
-    /// The progress of a slow start.
+    /// The progress of a slow start, which offers a version to growing batches of agents.
     window: Option<GroupWindow>,
 }
 
@@ -96,7 +98,7 @@ pub(crate) struct GroupAgents {
 
 impl GroupAgents {
     /// Returns the groups with the largest overlap.
-    pub(super) fn of(taken_by: TakenBy) -> Vec<GroupAgents> {
+    pub(super) fn of(taken_by: OverlapCounts) -> Vec<GroupAgents> {
         let groups = taken_by.largest().into_iter();
         groups
             .map(|(name, agents)| GroupAgents { agents, name })
@@ -137,7 +139,7 @@ pub(crate) struct GroupWindow {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Quarantine)]
 pub(crate) struct QuarantineBody {
-    /// Agents on which it failed.
+    /// The number of agents on which the version failed.
     agents: u32,
     /// The same as `agents`.
     failures: u32,
@@ -175,7 +177,7 @@ pub(crate) struct WouldChange {
     pub(crate) agents: Vec<InstanceUid>,
     /// The total number of connected agents that would change.
     pub(crate) count: usize,
-    /// Agents that are not connected and would change when they return.
+    /// Agents that are not connected and would change when they reconnect.
     pub(crate) disconnected: usize,
 }
 
@@ -215,7 +217,7 @@ impl GroupBody {
                 .open_rollout(&group.name)
                 .map(|open| open.id.to_string()),
             running: counts
-                .running(fleet, group)
+                .most_common_versions(fleet, group)
                 .into_iter()
                 .map(|(version, agents)| RunningVersion::of(&version, agents))
                 .collect(),
@@ -231,7 +233,8 @@ impl GroupBody {
 }
 
 impl GroupBody {
-    /// Redacts the selector and the variables for viewers. Operators need them to write them back.
+    /// Redacts the selector and the variables for viewers. Operators see the real values, so that they can edit the
+    /// group.
     pub(crate) fn redacted_for(mut self, role: Role) -> GroupBody {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
@@ -283,7 +286,7 @@ impl GroupVersion {
 }
 
 impl WouldChange {
-    /// Converts the result of a comparison.
+    /// Converts the affected agents into their API representation.
     pub(crate) fn of(change: AffectedAgents) -> WouldChange {
         WouldChange {
             agents: change.first,

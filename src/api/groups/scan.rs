@@ -1,4 +1,4 @@
-//! Visits the agents that a group or a change concerns, and yields to the runtime between chunks.
+//! Visits the agents that match a group or that a change may affect, and yields to the runtime between chunks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,45 +10,50 @@ use super::{GroupListQuery, PutGroupBody};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const GROUPS: &str = "/api/v1/groups";
-const GROUP: &str = "/api/v1/groups/{name}";
+const COLLECTION_PATH: &str = "/api/v1/groups";
+const ITEM_PATH: &str = "/api/v1/groups/{name}";
 const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     let mut operations = vec![
-        Operation::get(GROUPS, "list_groups", "List groups by name")
+        Operation::get(COLLECTION_PATH, "list_groups", "List groups by name")
             .query::<GroupListQuery>()
             .response::<GroupList>(200, "A page of results"),
-        Operation::get(GROUP, "show_group", "Get a group and its member counts")
+        Operation::get(ITEM_PATH, "show_group", "Get a group and its member counts")
             .response::<GroupBody>(200, "The group")
             .response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
-        change(Method::PUT, GROUP, "put_group", "Create or update a group")
-            .description(
-                "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
+        change_operation(
+            Method::PUT,
+            ITEM_PATH,
+            "put_group",
+            "Create or update a group",
+        )
+        .description(
+            "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
                  an omitted `version` means the currently newest one. New groups default to slow \
                  start. An agent belongs to the matching group with the highest priority; ties go \
                  to the name that sorts first.",
-            )
-            .header("If-None-Match")
-            .json_body::<PutGroupBody>(&json!({
-                "selector": "env=prod",
-                "priority": 10,
-                "pace": "slow-start",
-            }))
-            .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
-            .response::<GroupBody>(201, "The new group")
-            .optional_response_header("ETag", ETAG_DESCRIPTION)
-            .errors(&[
-                Code::ComponentsMissing,
-                Code::ConfigurationNotFound,
-                Code::InvalidSelector,
-                Code::ReservedKey,
-                Code::VariablesMissing,
-                Code::VersionNotFound,
-            ]),
-        change(Method::DELETE, GROUP, "delete_group", "Delete a group")
+        )
+        .header("If-None-Match")
+        .json_body::<PutGroupBody>(&json!({
+            "selector": "env=prod",
+            "priority": 10,
+            "pace": "slow-start",
+        }))
+        .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
+        .response::<GroupBody>(201, "The new group")
+        .optional_response_header("ETag", ETAG_DESCRIPTION)
+        .errors(&[
+            Code::ComponentsMissing,
+            Code::ConfigurationNotFound,
+            Code::InvalidSelector,
+            Code::ReservedKey,
+            Code::VariablesMissing,
+            Code::VersionNotFound,
+        ]),
+        change_operation(Method::DELETE, ITEM_PATH, "delete_group", "Delete a group")
             .description("Its agents move to the next matching group.")
             .response::<DeleteDryRun>(200, "With `dry_run`, the affected agents")
             .empty_response(204, "The resource was deleted"),
@@ -81,7 +86,7 @@ pub(crate) fn operations() -> Vec<Operation> {
 /// Returns the operations that retry or revert a failed change.
 fn rollback_operations() -> Vec<Operation> {
     vec![
-        change(
+        change_operation(
             Method::POST,
             "/api/v1/groups/{name}/quarantine/lift",
             "lift_quarantine",
@@ -91,7 +96,7 @@ fn rollback_operations() -> Vec<Operation> {
         .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
         .optional_response_header("ETag", ETAG_DESCRIPTION)
         .errors(&[Code::NothingQuarantined]),
-        change(
+        change_operation(
             Method::POST,
             "/api/v1/groups/{name}/revert",
             "revert_group",
@@ -105,7 +110,7 @@ fn rollback_operations() -> Vec<Operation> {
 }
 
 /// Describes an operation that changes a group.
-fn change(
+fn change_operation(
     method: Method,
     path: &'static str,
     id: &'static str,

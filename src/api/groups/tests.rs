@@ -73,7 +73,7 @@ async fn group_has_all_fields_and_current_counts() {
 }
 
 #[tokio::test]
-async fn shadowed_group_lists_the_groups_that_have_its_agents() {
+async fn group_lists_higher_priority_groups_that_take_its_agents() {
     let app = TestApp::new();
     for number in 1..=3 {
         app.agent(number, &[("env", "prod")]);
@@ -139,14 +139,14 @@ async fn omitted_fields_are_unchanged_and_null_unassigns() {
     )
     .await
     .ok(201);
-    let kept = put(&app, "g", json!({"priority": -5})).await.ok(200);
+    let updated = put(&app, "g", json!({"priority": -5})).await.ok(200);
     assert_eq!(
-        (&kept["priority"], &kept["selector"]),
+        (&updated["priority"], &updated["selector"]),
         (&json!(-5), &json!("a=b"))
     );
-    assert_eq!(kept["configuration"]["version"], 2);
-    let nothing = put(&app, "g", json!({"configuration": null})).await.ok(200);
-    assert_eq!(nothing["configuration"], Value::Null);
+    assert_eq!(updated["configuration"]["version"], 2);
+    let unassigned = put(&app, "g", json!({"configuration": null})).await.ok(200);
+    assert_eq!(unassigned["configuration"], Value::Null);
     put(&app, "new", json!({"priority": 1}))
         .await
         .problem(422, "validation_failed");
@@ -217,38 +217,38 @@ async fn failed_preconditions_prevent_changes() {
 #[tokio::test]
 async fn dry_run_reports_affected_agents_and_changes_nothing() {
     let app = TestApp::new();
-    let done = app.agent(1, &[("env", "prod")]);
+    let up_to_date = app.agent(1, &[("env", "prod")]);
     app.agent(2, &[("env", "prod")]);
     app.agent(3, &[("env", "dev")]);
     let version = app.version("edge", "a: 1\n").await;
     app.report_config(
-        done,
+        up_to_date,
         version["hash"].as_str().unwrap(),
         ConfigStatus::Applied,
         "",
     );
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
-    let dry = app
+    let dry_run = app
         .write(Method::PUT, "/groups/g?dry_run=true")
         .json(&body)
         .send()
         .await
         .ok(200);
-    assert_eq!(dry["dry_run"], true);
-    assert_eq!(dry["matched"], 2);
+    assert_eq!(dry_run["dry_run"], true);
+    assert_eq!(dry_run["matched"], 2);
     assert_eq!(
-        dry["would_change"],
+        dry_run["would_change"],
         json!({"count": 1, "agents": ["00000000-0000-0000-0000-000000000002"], "disconnected": 0})
     );
     app.get("/groups/g").await.problem(404, "group_not_found");
-    let mut bounded = body.clone();
-    bounded["max_affected"] = json!(0);
-    put(&app, "g", bounded.clone())
+    let mut with_limit = body.clone();
+    with_limit["max_affected"] = json!(0);
+    put(&app, "g", with_limit.clone())
         .await
         .problem(409, "too_many_affected");
     app.get("/groups/g").await.problem(404, "group_not_found");
-    bounded["max_affected"] = json!(1);
-    put(&app, "g", bounded).await.ok(201);
+    with_limit["max_affected"] = json!(1);
+    put(&app, "g", with_limit).await.ok(201);
 }
 
 #[tokio::test]
@@ -294,14 +294,14 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
                 ..AgentUpdate::default()
             },
         );
-        let found = warnings(&body).await;
-        assert!(!found.to_string().contains("hunter2"), "{found}");
-        assert_eq!(found.as_array().map(Vec::len), Some(count), "{found}");
+        let actual = warnings(&body).await;
+        assert!(!actual.to_string().contains("hunter2"), "{actual}");
+        assert_eq!(actual.as_array().map(Vec::len), Some(count), "{actual}");
         let preview = app
             .get("/groups/prod/preview?configuration=edge")
             .await
             .ok(200);
-        assert_eq!(preview["warnings"], found);
+        assert_eq!(preview["warnings"], actual);
     }
     let named = json!({"files": [{"name": "collector.yaml", "body": "a: 1\n"}]});
     let request = app.write(Method::POST, "/configurations/edge/versions");

@@ -11,13 +11,18 @@ const LISTED_TOKENS_MAX: usize = 3;
 
 /// Returns the warnings about a group, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
-    let unnamed = named_files::warning(api, fleet, group).await;
-    let labels = reported_labels(fleet, group).filter(|_| api.settings.agents_enroll);
-    unnamed.into_iter().chain(labels).collect()
+    let unnamed_file_warning = named_files::warning(api, fleet, group).await;
+    let labels_warning =
+        reported_labels_warning(fleet, group).filter(|_| api.settings.agents_enroll);
+    unnamed_file_warning
+        .into_iter()
+        .chain(labels_warning)
+        .collect()
 }
 
-/// Returns a warning if membership depends on reported labels instead of token labels.
-fn reported_labels(fleet: &Fleet, group: &Group) -> Option<String> {
+/// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
+/// their enrollment token.
+fn reported_labels_warning(fleet: &Fleet, group: &Group) -> Option<String> {
     let mut tokens = fleet.enrollment_tokens(None).peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {
         return Some(
@@ -30,14 +35,14 @@ fn reported_labels(fleet: &Fleet, group: &Group) -> Option<String> {
     let mut names: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     names.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<&str> = names.iter().map(|token| &*token.name).collect();
-    let more = if permissive.next().is_some() {
+    let suffix = if permissive.next().is_some() {
         " and others"
     } else {
         ""
     };
     (!names.is_empty()).then(|| {
         format!(
-            "agents with the enrollment token {}{more} decide by the labels that they report whether they are in this \
+            "agents with the enrollment token {}{suffix} decide by the labels that they report whether they are in this \
              group: give the token a label and select it by server.KEY",
             names.join(", ")
         )

@@ -1,4 +1,4 @@
-//! `GET /onboarding/{kind}`: the files and commands that connect an agent to this cluster.
+//! `GET /onboarding/{kind}`: returns the files and commands that connect an agent to this cluster.
 
 mod texts;
 
@@ -31,7 +31,7 @@ pub(crate) struct OnboardingQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Onboarding {
     about: &'static str,
-    /// The time on this node. Agents with a later `first_seen` are new.
+    /// The time on this node. An agent with a later `first_seen` first connected after this request.
     at: String,
     /// The WebSocket URL for agents.
     endpoint: String,
@@ -50,7 +50,7 @@ struct Step {
     title: &'static str,
 }
 
-const LOOPBACK: &str = "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
+const LOOPBACK_NOTE: &str = "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
 
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
@@ -86,7 +86,7 @@ pub(crate) async fn show(
         let lines = text
             .split_inclusive('\n')
             .filter(|line| needs_token || !line.contains("{{token}}"));
-        // JSON is valid YAML, and quotes whatever the values contain.
+        // The labels are inserted as JSON, which is valid YAML and escapes any special characters.
         let text = lines
             .collect::<String>()
             .replace("{{endpoint}}", &endpoint)
@@ -104,7 +104,7 @@ pub(crate) async fn show(
         steps: steps.collect(),
         endpoint,
         needs_token,
-        note: is_loopback.then_some(LOOPBACK),
+        note: is_loopback.then_some(LOOPBACK_NOTE),
     }))
 }
 
@@ -125,7 +125,7 @@ mod tests {
     use crate::api::{settings::Settings, testing::TestApp};
 
     #[tokio::test]
-    async fn instructions_are_complete_and_have_a_token_only_if_agents_need_one() {
+    async fn instructions_have_no_placeholder_other_than_a_required_token() {
         for agents_enroll in [false, true] {
             let app = TestApp::with(Settings {
                 agents_enroll,

@@ -12,19 +12,19 @@ pub(crate) enum Kind {
     Client,
 }
 
-const SUPERVISOR: &str = include_str!("supervisor.yaml");
+const SUPERVISOR_CONFIG: &str = include_str!("supervisor.yaml");
 
 const DOCKERFILE: &str = "\
 FROM otel/opentelemetry-collector-contrib AS collector
 FROM otel/opentelemetry-collector-opampsupervisor
 COPY --from=collector /otelcol-contrib /usr/bin/otelcol-contrib";
 
-const DEPLOY: &str = "\
+const DEPLOY_COMMANDS: &str = "\
 docker build --push -t YOUR_REGISTRY/collector .
 kubectl create secret generic supervisor --from-file supervisor.yaml
 kubectl apply -f collector.yaml";
 
-const CLIENT: &str = "\
+const CLIENT_SETTINGS: &str = "\
 WebSocket    {{endpoint}}
 or HTTP      {{http_endpoint}}
 header       Authorization: Bearer {{token}}
@@ -54,7 +54,7 @@ impl Kind {
             Kind::Supervisor => &[
                 (
                     "Save as supervisor.yaml, with the path of your collector",
-                    SUPERVISOR,
+                    SUPERVISOR_CONFIG,
                 ),
                 (
                     "If a collector already runs here, uncomment config_files and stop that collector",
@@ -74,11 +74,11 @@ impl Kind {
             ],
             Kind::Kubernetes => &[
                 ("Save as Dockerfile", DOCKERFILE),
-                ("Save as supervisor.yaml", SUPERVISOR),
+                ("Save as supervisor.yaml", SUPERVISOR_CONFIG),
                 ("Save as collector.yaml", include_str!("kubernetes.yaml")),
-                ("Build and deploy", DEPLOY),
+                ("Build and deploy", DEPLOY_COMMANDS),
             ],
-            Kind::Client => &[("Give the client these settings", CLIENT)],
+            Kind::Client => &[("Give the client these settings", CLIENT_SETTINGS)],
         }
     }
 }

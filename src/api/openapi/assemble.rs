@@ -13,7 +13,7 @@ use crate::api::problem::{Code, MEDIA_TYPE, ProblemBody};
 use crate::api::regions;
 use crate::api::router::{Route, routes};
 
-const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
+const API_DESCRIPTION: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
      bearer token (`amp_…`) with at least the role in `x-role`: `viewer` to read, `operator` to \
      make changes, and `admin` for everything else.\n\nLists are paginated with `limit` (1 to \
      1000) and the opaque `continue` token from the previous page. `applied_index` is the last log \
@@ -52,7 +52,7 @@ pub(crate) fn document() -> Value {
     let mut described = super::operations();
     let mut paths: Map<String, Value> = Map::new();
     let mut schemas = BTreeMap::new();
-    collect(&mut schemas, problem_schemas(), false);
+    add_schemas(&mut schemas, problem_schemas(), false);
     for route in routes() {
         let position = described
             .iter()
@@ -64,8 +64,8 @@ pub(crate) fn document() -> Value {
             .as_ref()
             .map_or_else(|| security(&route), |operation| describe(&route, operation));
         if let Some(operation) = operation {
-            collect(&mut schemas, operation.request_schemas, false);
-            collect(&mut schemas, operation.response_schemas, true);
+            add_schemas(&mut schemas, operation.request_schemas, false);
+            add_schemas(&mut schemas, operation.response_schemas, true);
         }
     }
     regions::describe_fields(&mut schemas);
@@ -78,7 +78,7 @@ pub(crate) fn document() -> Value {
         "info": {
             "title": "Ampora",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": ABOUT,
+            "description": API_DESCRIPTION,
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/", "description": "The node that served this document. Any node accepts requests."}],
@@ -106,26 +106,27 @@ fn problem_schemas() -> Schemas {
     schemas
 }
 
-/// Adds named schemas. In responses, nullable fields are always present and so marked as required.
-fn collect(into: &mut BTreeMap<String, Value>, schemas: Schemas, response_schemas: bool) {
+/// Adds named schemas. In responses, nullable fields are always present, so they are marked as required.
+fn add_schemas(into: &mut BTreeMap<String, Value>, schemas: Schemas, is_response: bool) {
     for (name, schema) in schemas {
         let mut schema = json!(schema);
-        if response_schemas {
-            require_nullable(&mut schema);
+        if is_response {
+            mark_nullable_as_required(&mut schema);
         }
         into.insert(name, schema);
     }
 }
 
-fn require_nullable(schema: &mut Value) {
+fn mark_nullable_as_required(schema: &mut Value) {
     let Some(properties) = schema["properties"].as_object() else {
         return;
     };
     let nullable = properties.iter().filter(|(_, property)| {
         let types = property["type"].as_array();
-        let typed = types.is_some_and(|types| types.contains(&json!("null")));
-        let either = property["oneOf"].as_array();
-        typed || either.is_some_and(|either| either.contains(&json!({"type": "null"})))
+        let has_null_type = types.is_some_and(|types| types.contains(&json!("null")));
+        let variants = property["oneOf"].as_array();
+        has_null_type
+            || variants.is_some_and(|variants| variants.contains(&json!({"type": "null"})))
     });
     let mut required: Vec<Value> = schema["required"].as_array().cloned().unwrap_or_default();
     required.extend(nullable.map(|(name, _)| json!(name)));
@@ -177,20 +178,23 @@ fn is_read(route: &Route) -> bool {
 }
 
 fn parameters(operation: &Operation) -> Vec<Value> {
-    let of_path = operation
+    let path_parameters = operation
         .path
         .split('/')
         .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
-        .filter_map(|name| parameters::of_path(operation.path, name));
-    let of_query = operation.query.iter().cloned().map(|mut parameter| {
+        .filter_map(|name| parameters::describe_path_parameter(operation.path, name));
+    let query_parameters = operation.query.iter().cloned().map(|mut parameter| {
         parameters::describe_paging(&mut parameter);
         parameter
     });
-    let of_headers = operation
+    let header_parameters = operation
         .headers
         .iter()
         .filter_map(|name| parameters::describe_header(name));
-    of_path.chain(of_query).chain(of_headers).collect()
+    path_parameters
+        .chain(query_parameters)
+        .chain(header_parameters)
+        .collect()
 }
 
 fn responses(route: &Route, operation: &Operation) -> Value {
@@ -198,13 +202,13 @@ fn responses(route: &Route, operation: &Operation) -> Value {
     for (status, response) in &operation.responses {
         let mut response = success_response(response);
         if is_read(route) {
-            for (name, text) in FRESHNESS {
+            for (name, text) in FRESHNESS_HEADERS {
                 response["headers"][name] = parameters::response_header(optional_header(text));
             }
         }
         responses.insert(status.to_string(), response);
     }
-    let mut failures = operation.failures();
+    let mut failures = operation.errors_by_status();
     let mut add = |code: Code| {
         let codes = failures.entry(code.status()).or_default();
         if !codes.contains(&code) {
@@ -258,7 +262,7 @@ fn middleware_errors(route: &Route) -> &'static [Code] {
 }
 
 fn success_response(spec: &ResponseSpec) -> Value {
-    let mut headers = headers();
+    let mut headers = common_headers();
     for (name, header) in &spec.headers {
         headers.insert((*name).to_owned(), parameters::response_header(*header));
     }
@@ -270,7 +274,7 @@ fn success_response(spec: &ResponseSpec) -> Value {
 }
 
 fn error_response(status: StatusCode, codes: &[Code]) -> Value {
-    let mut headers = headers();
+    let mut headers = common_headers();
     if status == StatusCode::UNAUTHORIZED {
         let text = "The authentication challenge.";
         headers.insert(
@@ -309,7 +313,7 @@ fn optional_header(text: &'static str) -> HeaderSpec {
 }
 
 /// The freshness headers of read responses.
-const FRESHNESS: [(&str, &str); 3] = [
+const FRESHNESS_HEADERS: [(&str, &str); 3] = [
     (
         "Ampora-Applied-Index",
         "The log index up to which the response includes all changes.",
@@ -326,7 +330,7 @@ const FRESHNESS: [(&str, &str); 3] = [
 ];
 
 /// Returns the headers that all responses have.
-fn headers() -> Map<String, Value> {
+fn common_headers() -> Map<String, Value> {
     let text = "The client's request ID if it is valid, or a generated one. It appears in the node's log \
          output.";
     Map::from_iter([(

@@ -50,7 +50,7 @@ fn operations() -> Vec<Operation> {
         onboarding::operations(),
         session::operations(),
         probes::operations(),
-        own_operations(),
+        documentation_operations(),
     ]
     .into_iter()
     .flatten()
@@ -58,7 +58,7 @@ fn operations() -> Vec<Operation> {
     .collect()
 }
 
-fn own_operations() -> Vec<Operation> {
+fn documentation_operations() -> Vec<Operation> {
     vec![
         Operation::get(
             "/api/v1/openapi.json",

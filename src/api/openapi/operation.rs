@@ -33,7 +33,7 @@ pub(crate) struct Operation {
     pub(super) response_schemas: Schemas,
 }
 
-/// A response other than a problem.
+/// A response whose body is not an RFC 9457 problem document.
 pub(super) struct ResponseSpec {
     pub(super) text: &'static str,
     pub(super) content: Option<(&'static str, Value)>,
@@ -79,7 +79,8 @@ impl Operation {
         Operation::new(Method::GET, path, id, summary)
     }
 
-    /// Describes a mutating operation, with an idempotency key and the errors of a proposal.
+    /// Describes a mutating operation, which accepts an idempotency key and can fail while its change is written to the
+    /// Raft log.
     pub(crate) fn write(
         method: Method,
         path: &'static str,
@@ -143,7 +144,7 @@ impl Operation {
         self.errors(&[Code::InvalidParameter])
     }
 
-    /// Adds the parameter `region` if the route crosses regions.
+    /// Adds the parameter `region` if the route can be addressed to other clusters.
     pub(super) fn with_region(mut self) -> Operation {
         if let Some((parameter, codes)) = regions::describe_parameter(&self.method, self.path) {
             self.query.push(parameter);
@@ -160,7 +161,8 @@ impl Operation {
 
     /// Adds a JSON request body of type `T`.
     pub(crate) fn json_body<T: ToSchema>(mut self, example: &Value) -> Operation {
-        let content = json!({"schema": named::<T>(&mut self.request_schemas), "example": example});
+        let content =
+            json!({"schema": register_schema::<T>(&mut self.request_schemas), "example": example});
         self.body.insert("application/json", content);
         self.errors(&[
             Code::InvalidJson,
@@ -188,7 +190,7 @@ impl Operation {
         media: &'static str,
         text: &'static str,
     ) -> Operation {
-        let schema = named::<T>(&mut self.response_schemas);
+        let schema = register_schema::<T>(&mut self.response_schemas);
         self.add_response(status, text, Some((media, schema)))
     }
 
@@ -243,7 +245,7 @@ impl Operation {
     }
 
     /// Returns the error codes grouped by status.
-    pub(super) fn failures(&self) -> BTreeMap<StatusCode, Vec<Code>> {
+    pub(super) fn errors_by_status(&self) -> BTreeMap<StatusCode, Vec<Code>> {
         let mut failures: BTreeMap<StatusCode, Vec<Code>> = BTreeMap::new();
         for code in &self.codes {
             failures.entry(code.status()).or_default().push(*code);
@@ -256,9 +258,9 @@ impl Operation {
 fn remove_null_type(schema: &mut Value) {
     if let Some(types) = schema["type"].as_array() {
         let mut types = types.clone();
-        types.retain(|one| *one != "null");
-        if let [one] = types.as_slice() {
-            schema["type"] = one.clone();
+        types.retain(|type_name| *type_name != "null");
+        if let [type_name] = types.as_slice() {
+            schema["type"] = type_name.clone();
         }
     }
 }
@@ -272,15 +274,15 @@ fn add_maximum(schema: &mut Value) {
 
 /// Registers the schema of a struct or union and returns a reference to it. Other schemas are
 /// returned inline.
-fn named<T: ToSchema>(into: &mut Schemas) -> Value {
+fn register_schema<T: ToSchema>(registry: &mut Schemas) -> Value {
     let schema = T::schema();
-    T::schemas(into);
+    T::schemas(registry);
     let value = json!(schema);
     if value.get("properties").is_none() && value.get("oneOf").is_none() {
         return value;
     }
     let name = T::name().into_owned();
     let reference = json!({"$ref": format!("#/components/schemas/{name}")});
-    into.push((name, schema));
+    registry.push((name, schema));
     reference
 }

@@ -8,10 +8,10 @@ use crate::api::idempotency::KEY_BYTES_MAX;
 use crate::api::paging::{LIMIT_DEFAULT, LIMIT_MAX};
 
 /// The pattern of resource names in paths.
-const NAME: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
+const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
 
-/// Describes a path parameter. Returns `None` for an unknown one.
-pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
+/// Describes a path parameter. Returns `None` if the name is unknown.
+pub(super) fn describe_path_parameter(path: &str, name: &str) -> Option<Value> {
     let (text, schema, example) = match name {
         "uid" => (
             "The instance uid of an agent.",
@@ -20,7 +20,7 @@ pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
         ),
         "name" => (
             "A name: 1 to 63 characters of `a-z`, `0-9`, `.`, `_` and `-`, beginning with a letter or digit.",
-            json!({"type": "string", "pattern": NAME}),
+            json!({"type": "string", "pattern": NAME_PATTERN}),
             "edge",
         ),
         "kind" => (
@@ -96,7 +96,7 @@ pub(super) fn describe_paging(parameter: &mut Value) {
     parameter["schema"] = schema;
 }
 
-/// Describes a request header. Returns `None` for an unknown one.
+/// Describes a request header. Returns `None` if the name is unknown.
 pub(super) fn describe_header(name: &str) -> Option<Value> {
     let (text, schema, example) = match name {
         "Idempotency-Key" => (

@@ -28,7 +28,7 @@ pub fn reference() -> String {
     }
     text.push_str("\nA field with `?` is optional.\n\n| schema | fields |\n|---|---|\n");
     for (name, schema) in fields(&document["components"]["schemas"]) {
-        let _ = writeln!(text, "| {name} | {} |", shape(schema));
+        let _ = writeln!(text, "| {name} | {} |", describe_schema(schema));
     }
     text.push('\n');
     text
@@ -52,33 +52,34 @@ fn parameters(operation: &Value) -> String {
     words.join(" ")
 }
 
-fn shape(schema: &Value) -> String {
+/// Lists the fields of a schema with their types. Returns the name of the type if the schema has no fields.
+fn describe_schema(schema: &Value) -> String {
     let required = schema["required"].as_array();
     let is_required = |name: &str| {
-        required.is_some_and(|required| required.iter().any(|one| one.as_str() == Some(name)))
+        required.is_some_and(|required| required.iter().any(|entry| entry.as_str() == Some(name)))
     };
     let words: Vec<String> = fields(&schema["properties"])
         .map(|(name, field)| {
-            let mark = if is_required(name) { "" } else { "?" };
-            format!("`{name}{mark}` {}", kind(field))
+            let optional_marker = if is_required(name) { "" } else { "?" };
+            format!("`{name}{optional_marker}` {}", type_name(field))
         })
         .collect();
     if words.is_empty() {
-        kind(schema)
+        type_name(schema)
     } else {
         words.join(", ")
     }
 }
 
 /// Returns a short name for the type of a schema.
-fn kind(schema: &Value) -> String {
+fn type_name(schema: &Value) -> String {
     if let Some(reference) = schema["$ref"].as_str() {
         return reference.rsplit('/').next().unwrap_or_default().to_owned();
     }
-    let either = schema["oneOf"].as_array().into_iter().flatten();
-    let either: Vec<String> = either.map(kind).collect();
-    if !either.is_empty() {
-        return either.join(" or ");
+    let variants = schema["oneOf"].as_array().into_iter().flatten();
+    let variants: Vec<String> = variants.map(type_name).collect();
+    if !variants.is_empty() {
+        return variants.join(" or ");
     }
     let types = &schema["type"];
     let types = types.as_array().map_or_else(
@@ -88,9 +89,9 @@ fn kind(schema: &Value) -> String {
     let words: Vec<String> = types
         .into_iter()
         .map(|word| match word {
-            "array" => format!("list of {}", kind(&schema["items"])),
+            "array" => format!("list of {}", type_name(&schema["items"])),
             "object" if schema["additionalProperties"].is_object() => {
-                format!("map to {}", kind(&schema["additionalProperties"]))
+                format!("map to {}", type_name(&schema["additionalProperties"]))
             }
             other => other.to_owned(),
         })

@@ -10,19 +10,19 @@ use crate::api::auth::{Access, role_name};
 use crate::api::router::routes;
 use crate::api::testing::TestApp;
 
-fn by_method(path: &'static str, method: &Method) -> (&'static str, String) {
+fn route_key(path: &'static str, method: &Method) -> (&'static str, String) {
     (path, method.as_str().to_ascii_lowercase())
 }
 
 #[test]
-fn every_route_is_described_and_nothing_else_is() {
+fn operations_match_the_routes_exactly() {
     let routes: BTreeSet<_> = routes()
         .iter()
-        .map(|route| by_method(route.path, &route.method))
+        .map(|route| route_key(route.path, &route.method))
         .collect();
     let described: Vec<_> = operations()
         .iter()
-        .map(|one| by_method(one.path, &one.method))
+        .map(|entry| route_key(entry.path, &entry.method))
         .collect();
     let unique: BTreeSet<_> = described.iter().cloned().collect();
     assert_eq!(
@@ -34,10 +34,10 @@ fn every_route_is_described_and_nothing_else_is() {
 }
 
 #[test]
-fn every_operation_has_the_role_of_its_route_or_is_one_of_the_open_ones() {
+fn every_operation_documents_the_access_rule_of_its_route() {
     let document = document();
     let mut open = BTreeSet::new();
-    let mut seen = 0;
+    let mut route_count = 0;
     for route in routes() {
         let method = route.method.as_str().to_ascii_lowercase();
         let operation = &document["paths"][route.path][&method];
@@ -54,9 +54,9 @@ fn every_operation_has_the_role_of_its_route_or_is_one_of_the_open_ones() {
                 assert!(text.contains(role_name(role)), "{text}");
             }
         }
-        seen += 1;
+        route_count += 1;
     }
-    assert_eq!(each_operation(&document).len(), seen);
+    assert_eq!(all_operations(&document).len(), route_count);
     let expected = [
         "/api/docs",
         "/api/v1/openapi.json",
@@ -70,13 +70,14 @@ fn every_operation_has_the_role_of_its_route_or_is_one_of_the_open_ones() {
 }
 
 /// Returns all operations with their paths and methods.
-fn each_operation(document: &Value) -> Vec<(&String, &String, &Value)> {
+fn all_operations(document: &Value) -> Vec<(&String, &String, &Value)> {
     let paths = document["paths"].as_object().unwrap();
     paths
         .iter()
         .flat_map(|(path, item)| {
             let item = item.as_object().unwrap();
-            item.iter().map(move |(method, one)| (path, method, one))
+            item.iter()
+                .map(move |(method, entry)| (path, method, entry))
         })
         .collect()
 }
@@ -85,7 +86,7 @@ fn each_operation(document: &Value) -> Vec<(&String, &String, &Value)> {
 fn every_operation_is_fully_described() {
     let document = document();
     let mut ids = BTreeMap::new();
-    for (path, method, operation) in each_operation(&document) {
+    for (path, method, operation) in all_operations(&document) {
         let id = operation["operationId"].as_str().expect(path);
         assert!(
             ids.insert(id, path).is_none(),
@@ -106,25 +107,29 @@ fn every_operation_is_fully_described() {
         let parameters = operation["parameters"].as_array().unwrap();
         let described: Vec<&str> = parameters
             .iter()
-            .filter(|one| one["in"] == "path")
-            .map(|one| one["name"].as_str().unwrap())
+            .filter(|entry| entry["in"] == "path")
+            .map(|entry| entry["name"].as_str().unwrap())
             .collect();
         assert_eq!(in_path, described, "{path}");
         let tag = &operation["tags"][0];
         let tags = document["tags"].as_array().unwrap();
-        assert!(tags.iter().any(|one| one["name"] == *tag), "{tag}");
+        assert!(tags.iter().any(|entry| entry["name"] == *tag), "{tag}");
         let responses = operation["responses"].as_object().unwrap();
         assert!(
             responses.keys().any(|status| status.starts_with('2')),
             "{path}"
         );
-        let writes = ["put", "post", "delete"].contains(&method.as_str());
-        let keyed = parameters
+        let is_write = ["put", "post", "delete"].contains(&method.as_str());
+        let has_idempotency_key = parameters
             .iter()
-            .any(|one| one["name"] == "Idempotency-Key");
-        // A repeated sign-in creates another session, because the secret of the first one is not stored.
+            .any(|entry| entry["name"] == "Idempotency-Key");
+        // Sign-in takes no idempotency key: the session's secret is not stored, so a retry could not return it.
         let is_session = path.starts_with("/api/v1/session");
-        assert_eq!(writes && !is_session, keyed, "{method} {path}");
+        assert_eq!(
+            is_write && !is_session,
+            has_idempotency_key,
+            "{method} {path}"
+        );
     }
 }
 
@@ -132,22 +137,24 @@ fn every_operation_is_fully_described() {
 fn every_reference_resolves_and_every_schema_is_used() {
     let document = document();
     let mut used = BTreeSet::new();
-    references(&document, &mut used);
+    collect_references(&document, &mut used);
     let schemas = document["components"]["schemas"].as_object().unwrap();
     let defined: BTreeSet<String> = schemas.keys().cloned().collect();
     assert_eq!(used, defined);
 }
 
-fn references(value: &Value, into: &mut BTreeSet<String>) {
+fn collect_references(value: &Value, into: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
             if let Some(reference) = fields.get("$ref").and_then(Value::as_str) {
                 let name = reference.strip_prefix("#/components/schemas/");
                 into.insert(name.expect(reference).to_owned());
             }
-            fields.values().for_each(|field| references(field, into));
+            fields
+                .values()
+                .for_each(|field| collect_references(field, into));
         }
-        Value::Array(items) => items.iter().for_each(|item| references(item, into)),
+        Value::Array(items) => items.iter().for_each(|item| collect_references(item, into)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -164,8 +171,8 @@ async fn document_and_page_are_public_and_self_contained() {
     assert_eq!(page.status, 200);
     assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
     let text = std::str::from_utf8(&page.body).unwrap();
-    for elsewhere in ["http:", "https:", "src=", "@import", "url("] {
-        assert!(!text.contains(elsewhere), "{elsewhere}");
+    for external_reference in ["http:", "https:", "src=", "@import", "url("] {
+        assert!(!text.contains(external_reference), "{external_reference}");
     }
     let policy = page.header("content-security-policy");
     assert!(

@@ -11,10 +11,10 @@ pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Op
     let paths = document["paths"].as_object()?;
     let is_match = |template: &str| {
         let parts: Vec<&str> = template.split('/').collect();
-        let fits = |(part, segment): (&&str, &&str)| {
+        let segment_matches = |(part, segment): (&&str, &&str)| {
             part == segment || (part.starts_with('{') && !segment.is_empty())
         };
-        parts.len() == segments.len() && parts.iter().zip(&segments).all(fits)
+        parts.len() == segments.len() && parts.iter().zip(&segments).all(segment_matches)
     };
     // Like the router, prefer literal segments to parameters.
     let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_match(path)).collect();
@@ -82,9 +82,9 @@ fn check_at(document: &Value, schema: &Value, value: &Value, location: &str) -> 
     if let Some(variants) = schema["oneOf"].as_array() {
         let results: Vec<_> = variants
             .iter()
-            .map(|one| check_at(document, one, value, location))
+            .map(|variant| check_at(document, variant, value, location))
             .collect();
-        if results.iter().filter(|one| one.is_ok()).count() == 1 {
+        if results.iter().filter(|variant| variant.is_ok()).count() == 1 {
             return Ok(());
         }
         return Err(format!("{location}: {value} is not one of {results:?}"));
@@ -97,7 +97,7 @@ fn check_at(document: &Value, schema: &Value, value: &Value, location: &str) -> 
     }
     if schema["enum"]
         .as_array()
-        .is_some_and(|all| !all.contains(value))
+        .is_some_and(|allowed| !allowed.contains(value))
     {
         return Err(format!("{location}: {value} is none of {}", schema["enum"]));
     }
@@ -141,7 +141,7 @@ fn check_object(
 
 fn has_type(types: &Value, value: &Value) -> bool {
     if let Some(types) = types.as_array() {
-        return types.iter().any(|one| has_type(one, value));
+        return types.iter().any(|variant| has_type(variant, value));
     }
     match types.as_str() {
         None => types.is_null(),

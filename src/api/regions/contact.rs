@@ -1,4 +1,5 @@
-//! Contacts: each node calls each region regularly, to exchange keys and addresses and to notice outages.
+//! Calls each region (another Ampora cluster) periodically to detect outages. Each call, a *contact*, also exchanges
+//! *rosters*: the keys and addresses of each cluster's nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +19,14 @@ use crate::regions::CallError;
 use crate::regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireRoster};
 
 /// The pause between two contacts.
-const PERIOD: Duration = Duration::from_secs(3);
+const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 /// The time limit of one attempt, which may include a handshake.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time limit for writing a roster to the log. After a timeout, the next contact proposes the roster again.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
+const ROSTER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the keys and addresses of this cluster. Voters come first, because both lists have a size limit.
+/// Returns the keys and addresses of this cluster. Voters come first, so that they are included even if the lists are
+/// truncated.
 pub(super) fn own_roster(api: &Api) -> Roster {
     let (view, status) = (api.backend.view(), api.backend.status());
     let mut peers: Vec<_> = view.fleet.peers().collect();
@@ -67,14 +69,14 @@ pub(super) fn keep_contact(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, 
             {
                 record_roster(&api, name, RegionStep::UpdateRegion(roster)).await;
             }
-            sleep(PERIOD).await;
+            sleep(CONTACT_INTERVAL).await;
         }
     })
 }
 
 async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
-    let own = json!(WireRoster::from(own_roster(api))).to_string();
-    let request = remote.request(Method::POST, CONTACT_PATH, own)?;
+    let roster_json = json!(WireRoster::from(own_roster(api))).to_string();
+    let request = remote.request(Method::POST, CONTACT_PATH, roster_json)?;
     let answer = remote
         .link
         .call(request, ATTEMPT_TIMEOUT, MESSAGE_BYTES_MAX)
@@ -94,7 +96,7 @@ async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallErro
 pub(super) async fn record_roster(api: &Api, region: &str, step: RegionStep) {
     let origin = origin::of_node(api.backend.status().node);
     let proposing = api.backend.propose(origin, change(region, None, step));
-    if let Ok(Ok(_)) = timeout(RECORD_TIMEOUT, proposing).await {
+    if let Ok(Ok(_)) = timeout(ROSTER_WRITE_TIMEOUT, proposing).await {
         tracing::info!(
             region,
             "the keys or addresses of another cluster have changed"

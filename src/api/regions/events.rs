@@ -1,6 +1,8 @@
-//! `region.changed`, and event streams that span regions.
+//! Merges the event streams of several clusters, and emits `region.changed` when another cluster (a *region*) becomes
+//! reachable or unreachable.
 //!
-//! A merged stream always contains the stream of this cluster, which checks the caller and sends keep-alives.
+//! A merged stream always contains the stream of this cluster, because that stream checks the caller and sends
+//! keep-alives.
 //! Each region's stream is read only as fast as the client reads. After an interruption, it resumes from the last
 //! event id of that region.
 
@@ -30,13 +32,13 @@ use crate::regions::{CallError, RegionEvents};
 use crate::view::timestamp::rfc3339;
 
 /// The idle time after which a region's stream is reopened. A region sends a keep-alive every 15 s.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause before the stream of a region is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 /// The additional pause after a region has refused a stream.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
-/// Whether each region is reachable, as far as a stream's client knows.
+/// The reachability of each region, as last reported to the client of one event stream.
 pub(in crate::api) struct RegionWatch(BTreeMap<Arc<str>, bool>);
 
 impl RegionWatch {
@@ -102,23 +104,23 @@ impl RegionEventReader {
 
     async fn read(&mut self) -> Option<Vec<Frame>> {
         let (body, parser) = self.open.as_mut()?;
-        let chunk = timeout(SILENCE_TIMEOUT, body.chunk()).await.ok()??;
+        let chunk = timeout(IDLE_TIMEOUT, body.chunk()).await.ok()??;
         let parsed = parser.push(&chunk);
         if let Err(error) = &parsed {
             tracing::debug!(region = %self.remote.link.name, "an event stream was closed: {error}");
-            // Resuming would return the same event.
+            // Resuming from the last id would return the same invalid event again.
             self.after = None;
         }
         parsed.ok()
     }
 
-    /// Waits for the next frames, however long the region is unreachable.
+    /// Waits for the next frames, and keeps reconnecting for as long as the region is unreachable.
     async fn next(&mut self) -> Vec<Frame> {
         loop {
             let Some(mut frames) = self.read().await else {
                 (self.open, self.has_gap) = (None, self.after.is_none());
                 sleep(REOPEN_PAUSE).await;
-                // `region.changed` reports an outage. After a refusal, the client has to poll.
+                // `region.changed` reports outages but not refusals, so tell the client to reload its data.
                 if let Err(CallError::Refused { .. } | CallError::Busy) = self.connect().await {
                     sleep(REFUSED_PAUSE).await;
                     return vec![self.resync()];
@@ -137,7 +139,7 @@ impl RegionEventReader {
             if std::mem::take(&mut self.has_gap) {
                 frames.insert(0, self.resync());
             }
-            // Agent connections share this runtime.
+            // Yield, so that a busy stream does not delay the agent connections on this runtime.
             tokio::task::yield_now().await;
             if !frames.is_empty() {
                 return frames;
@@ -145,6 +147,7 @@ impl RegionEventReader {
         }
     }
 
+    /// Builds a `resync` event, which tells the client to reload its data because it may have missed events.
     fn resync(&self) -> Frame {
         let data = EventData {
             at: rfc3339(self.api.backend.now().wall_ms),
@@ -191,7 +194,7 @@ pub(super) async fn merged(
             open: None,
         });
     }
-    // The client reads its lists after the response has begun, so subscribe to the regions first.
+    // The client loads its lists once the response begins. Subscribe first, so that it misses no later change.
     let opening: Vec<_> = readers.iter_mut().map(RegionEventReader::connect).collect();
     for (opened, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
         match opened {
@@ -244,7 +247,7 @@ fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
             .target
             .with("kinds", Some(&format!("{kinds},{changed}"))),
     };
-    // An id that cannot be parsed causes a resync.
+    // If the cursor has no id for this cluster, the invalid id `unknown` makes the local stream send a resync.
     target.with(
         "after",
         resumed.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")),

@@ -1,4 +1,5 @@
-//! Starts and controls rollouts in another region. That region checks and runs them; see `rollouts::import`.
+//! Starts and controls rollouts in another cluster (a *region*). The region validates and runs the rollouts; see
+//! `rollouts::import`.
 
 use std::time::Duration;
 
@@ -140,12 +141,12 @@ pub(in crate::api) async fn start_rollout(
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {
             let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
-            let sending = change(
+            let send_proposal = change(
                 region,
                 None,
                 RegionStep::SendVersion(configuration.name.clone(), number),
             );
-            let audited = sending.by_operator(write.client.0.to_string().into());
+            let audited = send_proposal.by_operator(write.client.0.to_string().into());
             expect_done(api.backend.propose(write.step_origin(), audited).await?)?;
             let preview = send(Some(files)).await?;
             if query.is_dry_run() {

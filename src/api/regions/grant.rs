@@ -14,9 +14,9 @@ use crate::cluster::peer::KeyHash;
 use crate::regions::error::printable;
 use crate::regions::wire::{OPERATOR_HEADER, REGION_HEADER};
 
-/// The maximum length of an operator's name. The name must fit into an audit record with the cluster name.
+/// The maximum length of an operator's name. Together with the cluster name, it must fit into an audit record.
 const OPERATOR_BYTES_MAX: usize = 128;
-/// Another cluster has no token, so its token ID is this prefix followed by the cluster's name.
+/// Other clusters authenticate without an API token. This prefix and the cluster's name take the place of a token ID.
 const TOKEN_PREFIX: &str = "region:";
 
 /// The kind of a route that accepts the parameter `region`. It determines how the regions' answers are combined.
@@ -165,6 +165,7 @@ pub(super) fn actor(operator: Option<String>, cluster: &str) -> Arc<str> {
     format!("{}@{cluster}", operator.unwrap_or_default()).into()
 }
 
+/// Returns the error for a change requested by a cluster whose invitation allows only reads.
 pub(super) fn read_only(cluster: &str) -> Problem {
     Problem::new(
         Code::RegionReadOnly,
@@ -172,7 +173,7 @@ pub(super) fn read_only(cluster: &str) -> Problem {
     )
 }
 
-/// Answers a request for a route that does not cross regions.
+/// Rejects a request for a route that other clusters may not call.
 pub(super) async fn deny(api: axum::extract::State<Api>, request: Request) -> Problem {
     let denied = || {
         Problem::new(

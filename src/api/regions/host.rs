@@ -1,4 +1,5 @@
-//! Serves the clusters that this one has invited, on the peer listener.
+//! Serves requests from the clusters that this cluster has invited. They arrive on the peer listener, which also
+//! accepts the connections of this cluster's own nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -44,11 +45,12 @@ use crate::tasks::Tasks;
 
 /// How often a node looks for new regions, and for connections whose key is no longer trusted.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// The time limit for the body of an acceptance or a contact.
+/// The time limit for receiving the body of a request that accepts an invitation or exchanges rosters (the keys and
+/// addresses of a cluster's nodes).
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum interval at which this node writes an invited cluster's roster to the log.
-const RECORD_PAUSE: Duration = Duration::from_secs(2);
-/// The maximum number of event streams of one invited cluster.
+const ROSTER_WRITE_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of event streams that one invited cluster may have open.
 const STREAMS_MAX: usize = 128;
 
 const LIMITS: HttpLimits = HttpLimits {
@@ -71,7 +73,7 @@ struct RegionServer {
 }
 
 impl Api {
-    /// Serves invited clusters and keeps contact with regions, until `tasks` is stopped.
+    /// Serves invited clusters and periodically calls the added regions, until `tasks` is stopped.
     pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
         drop(
             self.regions
@@ -84,7 +86,7 @@ impl Api {
                 ..self.clone()
             },
             routers: Arc::default(),
-            // A drain does not wait for other clusters.
+            // Use a separate group, so that shutdown does not wait for the connections of other clusters.
             tasks: tasks.group(),
             runtime: Handle::current(),
         });
@@ -137,7 +139,7 @@ fn router(shared: &Api) -> Router {
         Access::Needs(Role::Operator),
         post(rollouts::import),
     ));
-    router::guarded(api, routes)
+    router::guarded_router(api, routes)
         .route(ACCEPT_PATH, post(accept))
         .route(CONTACT_PATH, post(exchange_rosters).delete(leave))
         .fallback(grant::deny)
@@ -201,8 +203,8 @@ async fn accept(
     Extension(RegionKey(key)): Extension<RegionKey>,
     request: Request,
 ) -> Result<Json<Contact>, Problem> {
-    let (parts, form) = read_message::<Acceptance>(request).await?;
-    check_name(&form.region)?;
+    let (parts, acceptance) = read_message::<Acceptance>(request).await?;
+    check_name(&acceptance.region)?;
     let view = api.backend.view();
     let found = view
         .fleet
@@ -218,21 +220,21 @@ async fn accept(
     })?;
     let own_name = api
         .cluster_name(&view.fleet)
-        .unwrap_or_else(|| Arc::clone(&form.region));
+        .unwrap_or_else(|| Arc::clone(&acceptance.region));
     let proposal = change(
         name,
         Some(Arc::clone(&own_name)),
-        RegionStep::Accept(key, read_roster(&form.roster)?),
+        RegionStep::Accept(key, read_roster(&acceptance.roster)?),
     );
     // A used or expired token must not write to the log.
     apply_to_copy(&api, &view, origin(&parts, name), &proposal)?;
-    if own_name != form.region {
+    if own_name != acceptance.region {
         return Err(Problem::new(
             Code::RegionNameClash,
             format_args!("the invitation is from {own_name}: add it under that name"),
         ));
     }
-    if let Some(other) = form.invited.filter(|invited| invited != name) {
+    if let Some(other) = acceptance.invited.filter(|invited| invited != name) {
         return Err(Problem::new(
             Code::RegionNameClash,
             format_args!("the invitation is for {name}, not for {other}"),
@@ -257,7 +259,8 @@ async fn exchange_rosters(
         .as_ref()
         .is_some_and(|stored| stored.lineage != roster.lineage)
     {
-        // A recovered cluster still has a trusted key, but a new lineage, so its rosters would never be recorded.
+        // A recovered cluster keeps its trusted key but gets a new identity (lineage). Reject it, because its rosters
+        // would never be recorded.
         return Err(Problem::new(
             Code::Unauthenticated,
             "the cluster was restored and needs a new invitation",
@@ -267,19 +270,19 @@ async fn exchange_rosters(
         .roster
         .is_some_and(|stored| roster.supersedes(&stored))
     {
-        // The task outlives the request, so that a caller cannot skip the pause by hanging up.
+        // The task outlives the request, so that a caller cannot skip the pause by closing its connection.
         let (api, name) = (api.clone(), Arc::clone(&name));
         Tasks::new().spawn(async move {
             if let Ok(_guard) = write_lock.try_lock() {
                 contact::record_roster(&api, &name, RegionStep::UpdateInvited(roster)).await;
-                sleep(RECORD_PAUSE).await;
+                sleep(ROSTER_WRITE_INTERVAL).await;
             }
         });
     }
     contact_response(&api, name, invitation.grant).await
 }
 
-/// Ends the invitation of the caller.
+/// Revokes the caller's invitation at the caller's own request.
 async fn leave(
     State(api): State<Api>,
     InvitedCluster { name, .. }: InvitedCluster,

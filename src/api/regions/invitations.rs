@@ -1,4 +1,4 @@
-//! `/regions/invitations`: allows other clusters to call this one.
+//! `/regions/invitations`: creates, lists and revokes invitations, which allow other clusters to call this cluster.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) struct NewInvitation {
     /// `read` (the default) or `rollouts`.
     #[schema(value_type = Option<String>, pattern = "^(read|rollouts)$")]
     grant: Option<Grant>,
-    /// Allows rollouts only in groups whose members all match. Does not limit reading.
+    /// Allows rollouts only in groups whose members all match this selector. It does not restrict reads.
     #[schema(format = "ampora-selector", max_length = 1024)]
     selector: Option<String>,
     /// Allows rollouts only in groups of at most this many agents, connected or not.
@@ -57,7 +57,7 @@ pub(super) struct InvitationList {
     applied_index: u64,
 }
 
-/// The permission of another cluster to call this one.
+/// The permission for another cluster to call this cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Invitation)]
 struct InvitationBody {
@@ -68,7 +68,7 @@ struct InvitationBody {
     grant: &'static str,
     selector: Option<Arc<str>>,
     max_affected: Option<u32>,
-    /// The number of its nodes whose keys are known.
+    /// The number of nodes in the invited cluster whose keys are known.
     nodes: usize,
 }
 

@@ -1,12 +1,15 @@
-//! Regions: `/regions`, the parameter `region`, and the API that other clusters call. See `docs/regions.md`.
+//! Connects this cluster to other Ampora clusters, called *regions*.
+//!
+//! This module implements `/regions`, the query parameter `region`, and the API that other clusters call. See
+//! `docs/regions.md`.
 
-mod added;
 mod contact;
 mod events;
 mod export;
 mod grant;
 mod host;
 mod invitations;
+mod manage;
 mod read;
 mod remote;
 mod spec;
@@ -45,13 +48,13 @@ pub(super) fn routes() -> [Route; 6] {
             Method::GET,
             "/api/v1/regions",
             Access::Needs(Role::Viewer),
-            get(added::list),
+            get(manage::list),
         ),
-        admin(Method::POST, "/api/v1/regions", post(added::add)),
+        admin(Method::POST, "/api/v1/regions", post(manage::add)),
         admin(
             Method::DELETE,
             "/api/v1/regions/{name}",
-            delete(added::remove),
+            delete(manage::remove),
         ),
         admin(
             Method::GET,
@@ -82,14 +85,14 @@ impl Api {
             .cloned()
     }
 
-    /// Returns the value of `region` that stands for this cluster.
+    /// Returns the value of `region` that selects this cluster.
     pub(super) fn own_region(&self) -> Arc<str> {
         self.cluster_name(&self.backend.view().fleet)
             .unwrap_or_else(|| UNNAMED_CLUSTER.into())
     }
 }
 
-/// Returns the proposal for a step that concerns the cluster `name`.
+/// Builds the Raft proposal that applies `step` to the region or invitation called `name`.
 pub(super) fn change(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> Proposal {
     Proposal::ChangeRegion(Box::new(ChangeRegion {
         name: name.into(),

@@ -30,7 +30,7 @@ const TOTALS_BYTES_MAX: usize = 512 * 1024;
 /// The maximum size of any other answer.
 pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The keys of the items of a page. Lists that cross regions add this extension to their response.
+/// The keys of the items of a page. List handlers that accept `region` add this extension to their response.
 #[derive(Clone, Debug)]
 pub(in crate::api) struct PageKeys {
     pub(in crate::api) page: PageRequest,
@@ -80,7 +80,8 @@ struct ClusterAnswers {
 type Parsed<T> = (Vec<(Arc<str>, T)>, Vec<MissingRegion>);
 
 impl ClusterAnswers {
-    /// Asks all clusters at the same time. `target_of` maps a cluster's name to the request for that cluster.
+    /// Sends the request to all clusters concurrently. `target_of` maps a cluster's name to the request for that
+    /// cluster.
     async fn gather(
         api: &Api,
         scope: &Scope,
@@ -97,7 +98,7 @@ impl ClusterAnswers {
                     answer => Some(buffered(with_positions(answer?).await?).await?),
                 },
             };
-            // Waiting for a slow region must not use up the slots of local requests. Each region has its own limit.
+            // Release the slot, so that a slow region cannot block local requests. Each region has its own limit.
             permit.inspect(RequestPermit::release);
             Ok::<_, Problem>(answer.map(|answer| (Arc::clone(&scope.own_name), answer)))
         };
@@ -148,7 +149,7 @@ impl ClusterAnswers {
         Ok((parsed, missing))
     }
 
-    /// Returns the text of a merged answer.
+    /// Serializes a merged answer as JSON, and adds the fields `incomplete` and `applied_index`.
     fn render(&self, merged: impl Serialize, missing: &[MissingRegion]) -> String {
         let mut body = json!(merged);
         body["incomplete"] = json!(missing);
@@ -156,7 +157,7 @@ impl ClusterAnswers {
         body.to_string()
     }
 
-    /// Builds the response on a blocking thread. It is marked as stale if any of the answers is.
+    /// Builds the response on a blocking thread. The response is marked as stale if any cluster's answer is stale.
     async fn respond(
         self,
         merge: impl FnOnce(&Self) -> Result<String, Problem> + Send + 'static,
@@ -191,7 +192,7 @@ impl ClusterAnswers {
 /// Merges a page of agents, groups or rollouts.
 pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let target = &scope.target;
-    let criteria = target
+    let filters = target
         .with("limit", None)
         .with("continue", None)
         .with("labels", None)
@@ -199,7 +200,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
     let page = PageRequest::new(
         ListKind::Regions,
         target.get("limit"),
-        &[Some(&scope.region), Some(&criteria.to_string())],
+        &[Some(&scope.region), Some(&filters.to_string())],
     )?;
     let mut cursor = match target.get("continue") {
         None => Cursor::default(),
@@ -274,7 +275,8 @@ pub(super) async fn summary(
         .await
 }
 
-/// Returns an object from one region. If several regions know an agent, prefers a region where it is connected.
+/// Returns an object from one region. If several regions have a record of an agent, prefers a region where it is
+/// connected.
 pub(super) async fn object(
     api: &Api,
     scope: &Scope,

@@ -1,4 +1,5 @@
-//! A region as this node sees it: its connection, and the result of the last contact.
+//! This node's state for each region (another Ampora cluster): the connection, and the result of the last *contact*,
+//! the periodic call that detects outages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -30,7 +31,7 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of reads in progress per region. Changes and contacts do not count.
 const READS_MAX: usize = 32;
 
-/// The regions of a node.
+/// The regions that this node is calling.
 #[derive(Default)]
 pub(in crate::api) struct RegionRegistry {
     /// The key of this node, and the tasks that contact regions.
@@ -54,7 +55,7 @@ pub(super) struct Remote {
 
 #[derive(Default)]
 struct RemoteHealth {
-    /// The failure of the last contact.
+    /// The error of the last contact, if it failed.
     failure: Option<CallError>,
     /// Wall time of the last change between reachable and unreachable.
     since_ms: u64,
@@ -62,14 +63,14 @@ struct RemoteHealth {
     last: Option<(u64, Contact)>,
 }
 
-/// A region, as the answering node has seen it since its start.
+/// The state of a region, as observed by the responding node since that node started.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Region)]
 pub(super) struct RegionBody {
     name: Arc<str>,
     /// `reachable` or `unreachable`.
     pub(super) state: &'static str,
-    /// The start of this state.
+    /// The time at which the region entered this state.
     since: String,
     /// The cause, if the region is unreachable.
     reason: Option<String>,
@@ -80,7 +81,7 @@ pub(super) struct RegionBody {
     grant: &'static str,
     /// The known peer addresses.
     addresses: Vec<Arc<str>>,
-    /// The numbers at the last contact.
+    /// The summary that the region reported at the last successful contact.
     summary: Option<RegionSummary>,
 }
 
@@ -89,7 +90,7 @@ pub(super) struct RegionBody {
 pub(super) struct MissingRegion {
     region: Arc<str>,
     reason: String,
-    /// The start of the outage, or the time of this request if only it has failed.
+    /// The start of the outage, or the time of this request if only this request failed.
     since: String,
 }
 
@@ -108,7 +109,7 @@ impl Api {
             let is_current = regions.added.get(name).is_some_and(is_same)
                 && regions.name.as_ref() == Some(&remote.own_name);
             if !is_current {
-                // The lock keeps a contact that ends right now from setting the metric again.
+                // Hold the lock, so that a contact that finishes concurrently cannot set the metric again.
                 let _health_guard = remote.health.lock();
                 remote.ended.cancel();
                 telemetry::regions::set_reachable(name, None);
@@ -178,7 +179,7 @@ impl Remote {
         self.health.lock().failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Reads from the region. The answer counts against the limit of reads until it is dropped.
+    /// Reads from the region. The answer counts against the limit on concurrent reads until it is dropped.
     pub(super) async fn get(
         &self,
         target: &str,
@@ -260,12 +261,12 @@ impl Remote {
     }
 }
 
-/// Returns the problem with which a region has answered, if this version knows its code.
+/// Returns the problem with which a region has answered, if this version of Ampora defines its error code.
 pub(super) fn refusal(region: &str, error: &CallError) -> Option<Problem> {
     let CallError::Refused { code, detail } = error else {
         return None;
     };
-    // A 401 would sign the operator out of this cluster.
+    // Never forward a 401, because it would sign the operator out of this cluster.
     let code = Code::ALL
         .iter()
         .find(|candidate| candidate.as_str() == code && **candidate != Code::Unauthenticated)?;

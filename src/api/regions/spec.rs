@@ -1,4 +1,5 @@
-//! The OpenAPI description of `/regions`, and of what the parameter `region` adds to other operations.
+//! The OpenAPI description of `/regions`, and of the query parameter `region`, which addresses other operations to
+//! other clusters.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +7,9 @@ use http::Method;
 use serde_json::{Value, json};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::added::{NewRegion, RegionList};
 use super::grant::CrossRegionRoute;
 use super::invitations::{CreatedInvitation, InvitationList, NewInvitation};
+use super::manage::{NewRegion, RegionList};
 use super::remote::{MissingRegion, RegionBody};
 use crate::api::cluster::NoQuery;
 use crate::api::openapi::Operation;
@@ -67,7 +68,7 @@ pub(in crate::api) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// Returns the parameter `region` and its errors, if a route crosses regions.
+/// Returns the parameter `region` and its errors, if the route can be addressed to other clusters.
 pub(in crate::api) fn describe_parameter(
     method: &Method,
     path: &str,
@@ -100,7 +101,7 @@ pub(in crate::api) fn describe_parameter(
     ))
 }
 
-/// Adds the fields that answers have only with the parameter `region`.
+/// Adds the response fields that are present only if the request has the parameter `region`.
 pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
     let missing = MissingRegion::name();
     let region =

@@ -1,4 +1,4 @@
-//! Routes an authorized request by its parameter `region`: to the local handler, to other regions, or to both.
+//! Routes an authorized request by its query parameter `region`: to the local handler, to other clusters, or to both.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use url::form_urlencoded;
 use super::grant::{CrossRegionRoute, RegionKey};
 use super::remote::Remote;
 use super::{events, export, read};
-use crate::api::agents::filter::invalid;
+use crate::api::agents::filter::invalid_parameter;
 use crate::api::problem::{Code, Problem};
-use crate::api::request_layer::matched;
+use crate::api::request_layer::matched_path;
 use crate::api::{Api, freshness};
 
 /// The path and the decoded query of a request.
@@ -58,7 +58,7 @@ impl fmt::Display for RequestTarget {
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(&self.query)
             .finish();
-        // Lists of uids would otherwise grow beyond the limit of a URI.
+        // Leave commas unescaped, because lists of UIDs could otherwise exceed the maximum URI length.
         write!(f, "{}?{}", self.path, query.replace("%2C", ","))
     }
 }
@@ -78,7 +78,7 @@ impl LocalCall {
     ) -> Result<Response, Problem> {
         *self.request.uri_mut() = Uri::try_from(target.to_string())
             .map_err(|error| Problem::new(Code::UriTooLong, error))?;
-        let mut response = freshness::read(api, self.request, self.next).await;
+        let mut response = freshness::serve_read(api, self.request, self.next).await;
         response
             .extensions_mut()
             .remove::<Problem>()
@@ -118,16 +118,16 @@ pub(in crate::api) async fn dispatch(
         request.uri().query().unwrap_or_default(),
     );
     let route_kind =
-        matched(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
+        matched_path(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
     if request.extensions().get::<RegionKey>().is_some() {
-        return answer_region(api, LocalCall { request, next }, &target).await;
+        return serve_other_cluster(api, LocalCall { request, next }, &target).await;
     }
     let Some(region) = target.get("region").map(str::to_owned) else {
-        return Ok(freshness::read(api, request, next).await);
+        return Ok(freshness::serve_read(api, request, next).await);
     };
     // Some handlers ignore their query, and would act on this cluster instead of the named one.
     let route_kind =
-        route_kind.ok_or_else(|| invalid("region", "is not a parameter of this call"))?;
+        route_kind.ok_or_else(|| invalid_parameter("region", "is not a parameter of this call"))?;
     if target
         .query
         .iter()
@@ -135,7 +135,7 @@ pub(in crate::api) async fn dispatch(
         .count()
         > 1
     {
-        return Err(invalid("region", "can be given only once"));
+        return Err(invalid_parameter("region", "can be given only once"));
     }
     if target.get("at").is_some() {
         let detail = "region cannot be combined with `at`";
@@ -148,7 +148,12 @@ pub(in crate::api) async fn dispatch(
     let own_name = api.own_region();
     let remotes = match &*region {
         "*" if route_kind.allows_all_regions() => api.remotes(),
-        "*" => return Err(invalid("region", "must name one region in this call")),
+        "*" => {
+            return Err(invalid_parameter(
+                "region",
+                "must name one region in this call",
+            ));
+        }
         name if *name == *own_name => Vec::new(),
         name => vec![api.remote(name)?],
     };
@@ -177,7 +182,7 @@ pub(in crate::api) async fn dispatch(
 }
 
 /// Answers a request from another cluster, using only the data of this cluster.
-async fn answer_region(
+async fn serve_other_cluster(
     api: &Api,
     local: LocalCall,
     target: &RequestTarget,

@@ -1,6 +1,8 @@
-//! Starts a rollout for an operator of another cluster, within the limits of its invitation.
+//! Starts a rollout for an operator of another cluster, within the limits of the invitation that allows that cluster to
+//! call this one.
 //!
-//! The version is stored in the configuration `CLUSTER.NAME`. Without that prefix, it would become the newest version
+//! The version is stored in the configuration `CLUSTER.NAME`. Without the cluster's name as a prefix, it would become
+//! the newest version
 //! of a local configuration, and could reach groups that the invitation does not cover.
 
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ use super::preview::{RolloutPreview, visit_members};
 use super::start::{NewRollout, RolloutStarter, created};
 use crate::api::Api;
 use crate::api::agents::parse_selector;
-use crate::api::configurations::{check, metas, parts};
+use crate::api::configurations::{check, file_metadata, parts};
 use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::problem::{Code, Problem};
@@ -31,7 +33,7 @@ use crate::api::reject::{outcome_error, validate_name};
 use crate::regions::wire::ExportedRollout;
 use crate::view::redact;
 
-/// The maximum number of configurations with the prefix of one cluster.
+/// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
 
 /// `POST /region/v1/rollouts`.
@@ -46,7 +48,7 @@ pub(in crate::api) async fn import(
         hash,
         files,
     } = write.json()?;
-    let query = query.or_max(rollout.max_affected);
+    let query = query.with_max_affected(rollout.max_affected);
     if query.max().is_none() && !query.is_dry_run() {
         return Err(invalid(
             "/max_affected",
@@ -58,7 +60,7 @@ pub(in crate::api) async fn import(
     if let Some(outcome) = write.earlier_outcome(&fleet)? {
         return created(&api, outcome);
     }
-    let mut start = rollout.read(api.backend.now().wall_ms)?;
+    let mut start = rollout.to_proposal(api.backend.now().wall_ms)?;
     check_plan(&start, rollout.allow_missing)?;
     check_members(&fleet, &invited, &start).await?;
     let comment = format!(
@@ -177,7 +179,7 @@ async fn check_members(
         );
     })
     .await;
-    // The future members of an empty group are unknown.
+    // `max(1)` also rejects an empty group, because its future members might not match the selector.
     if let Some(selector) = selector.filter(|_| matching < members.max(1)) {
         let detail = format!(
             "{name} may change only agents with `{}`, which {matching} of {members} in group {group} match",
@@ -227,7 +229,7 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
     ))
 }
 
-/// Stores a version if its rollout would start, and answers with the preview. A dry run stores nothing.
+/// Stores a version if its rollout would start, and responds with a preview of that rollout. A dry run stores nothing.
 async fn store(
     starter: &RolloutStarter<'_>,
     mut start: StartRollout,
@@ -237,7 +239,7 @@ async fn store(
     let RolloutStarter {
         api, write, query, ..
     } = *starter;
-    check::files(&files, false).await?;
+    check::validate_files(&files, false).await?;
     let hash = ConfigHash(config::hash(&files));
     let mut view = api.backend.view();
     let is_stored = view
@@ -252,7 +254,7 @@ async fn store(
     proposals.push(Proposal::CreateVersion(CreateVersion {
         configuration: start.configuration.clone(),
         hash,
-        files: metas(&files),
+        files: file_metadata(&files),
         comment: comment.into(),
     }));
     for proposal in &proposals {

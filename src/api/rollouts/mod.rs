@@ -1,4 +1,4 @@
-//! `/rollouts`: starts, lists and controls rollouts.
+//! `/rollouts`: starts, lists and controls rollouts, which move a group of agents to another configuration version.
 
 mod import;
 mod plan;
@@ -38,7 +38,7 @@ pub(crate) struct RolloutListQuery {
     /// The exact name of a group.
     #[param(example = "edge")]
     group: Option<String>,
-    /// Lists only rollouts in this state. `open` stands for all states of an unfinished rollout.
+    /// Lists only rollouts in this state. `open` matches every unfinished rollout.
     #[param(
         example = "running",
         pattern = "^(open|scheduled|running|soaking|waiting|paused|rolling_back|succeeded|rolled_back|cancelled|replaced)$"
@@ -83,7 +83,7 @@ pub(crate) async fn list(
             Some(state) => state == phase::state(&view.fleet, record),
         });
     let (items, next) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
-    // Ids of different regions are unrelated, so their lists are merged by time.
+    // Ids of different regions are unrelated, so their lists are merged by start time. `!` puts the newest first.
     let keys = items
         .iter()
         .map(|record| {
@@ -117,7 +117,7 @@ pub(crate) async fn show(
     Ok(Json(body))
 }
 
-/// `POST /rollouts/{id}/pause`: stops further offers.
+/// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
 pub(crate) async fn pause(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
@@ -148,7 +148,7 @@ pub(crate) async fn rollback(
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AdvanceQuery {
-    /// The index of the stage to end, from 0, or -1 to start a scheduled rollout.
+    /// The zero-based index of the stage to end, or -1 to start a scheduled rollout.
     /// If another stage is current, nothing changes.
     #[param(minimum = -1, maximum = 127)]
     stage: Option<i8>,
@@ -164,7 +164,7 @@ pub(crate) async fn advance(
     propose_command(&api, &id, RolloutCommand::Advance { stage }, &write).await
 }
 
-/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has made no offer.
+/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.
 pub(crate) async fn cancel(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,

@@ -1,4 +1,5 @@
-//! The API representation of plans, in requests and responses.
+//! The API representation of a rollout's plan: its stages, its failure limits (*gates*), and the hours in which it may
+//! run.
 
 use std::sync::Arc;
 
@@ -20,10 +21,11 @@ const MINUTES_PER_DAY: u16 = 24 * 60;
 pub(super) struct NewStage {
     /// A display name of at most 64 bytes.
     name: Option<Arc<str>>,
-    /// Covers the members of the group that match.
+    /// Selects the members of the group that this stage covers.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
-    /// Covers this share of the members that accept remote configuration, including earlier stages.
+    /// The percentage of members that this stage and the earlier stages cover together. Only members that accept remote
+    /// configuration count.
     #[schema(minimum = 1, maximum = 100)]
     percent: Option<u32>,
     /// How long the stage stays open after its agents have answered. Defaults to 0.
@@ -50,7 +52,7 @@ impl StageAdvance {
     }
 }
 
-/// Returns the selector of a stage without secrets.
+/// Returns the selector of a stage, with secrets redacted.
 pub(super) fn selector_text(stage: &Stage) -> Option<Arc<str>> {
     stage
         .selector()
@@ -58,7 +60,7 @@ pub(super) fn selector_text(stage: &Stage) -> Option<Arc<str>> {
 }
 
 impl NewStage {
-    pub(super) fn read(&self, index: usize) -> Result<Stage, Problem> {
+    pub(super) fn to_stage(&self, index: usize) -> Result<Stage, Problem> {
         let scope = match (&self.selector, self.percent) {
             (Some(text), None) => StageScope::Selector(parse_group_selector(
                 text,
@@ -86,15 +88,15 @@ impl NewStage {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RolloutGates {
-    /// For agents that lose their connection with the version and stay away.
+    /// The limit for agents that disconnect after they receive the version and do not reconnect.
     #[schema(maximum = 100)]
     disconnected_percent: u32,
-    /// For agents that report a failure.
+    /// The limit for agents that report a failure.
     #[schema(maximum = 100)]
     failed_percent: u32,
-    /// In a stage with fewer agents, one of them is enough.
+    /// In a stage with fewer agents than this, a single affected agent stops the rollout.
     min_agents: u32,
-    /// For agents that become unhealthy with the version and stay so.
+    /// The limit for agents that become unhealthy after they receive the version and do not recover.
     #[schema(maximum = 100)]
     unhealthy_percent: u32,
 }
@@ -120,7 +122,7 @@ impl RolloutGates {
         }
     }
 
-    pub(super) fn read(self) -> Gates {
+    pub(super) fn to_gates(self) -> Gates {
         Gates {
             percent: PerGate {
                 failed: self.failed_percent,
@@ -148,7 +150,7 @@ impl OnGate {
         }
     }
 
-    pub(super) fn read(self) -> GateAction {
+    pub(super) fn to_action(self) -> GateAction {
         match self {
             Self::Rollback => GateAction::RollBack,
             Self::Pause => GateAction::Pause,
@@ -156,20 +158,20 @@ impl OnGate {
     }
 }
 
-/// The hours in which a rollout makes offers.
+/// The hours in which a rollout may offer its version to agents.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RolloutWindow {
     /// The days on which the window opens, `mon` to `sun`. Defaults to all.
     #[serde(default = "all_days")]
     days: Vec<String>,
-    /// The local time at which it opens.
+    /// The local time at which the window opens.
     #[schema(example = "22:00")]
     from: String,
-    /// An IANA name.
+    /// The IANA name of the time zone.
     #[schema(example = "Europe/Berlin")]
     time_zone: Arc<str>,
-    /// The local time at which it closes, up to `24:00`. A time before `from` is on the next day.
+    /// The local time at which the window closes, up to `24:00`. A time before `from` is on the next day.
     #[schema(example = "04:00")]
     to: String,
 }
@@ -192,7 +194,7 @@ impl RolloutWindow {
         }
     }
 
-    pub(super) fn read(&self) -> Result<ChangeWindow, Problem> {
+    pub(super) fn to_window(&self) -> Result<ChangeWindow, Problem> {
         if self.days.is_empty() || self.days.iter().any(|day| !DAYS.contains(&day.as_str())) {
             return Err(invalid(
                 "/window/days",

@@ -1,4 +1,4 @@
-//! Lists the agents of each stage before a rollout starts.
+//! Previews a rollout: lists the agents that each stage would cover.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(super) struct RolloutPreview {
     from: Option<GroupVersion>,
     group: Arc<str>,
     stages: Vec<StagePreview>,
-    /// The time at which the first stage would open; null for at once.
+    /// The time at which the first stage would open; null if it would open immediately.
     starts_at: Option<String>,
     to: GroupVersion,
     would_change: WouldChange,

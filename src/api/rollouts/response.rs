@@ -18,7 +18,7 @@ use crate::rollouts::phase;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
-/// The label for failures beyond the number of distinct messages that a rollout stores.
+/// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
 const OTHER_MESSAGES: &str = "other messages";
 
 /// A page of rollouts, the newest first.
@@ -66,7 +66,8 @@ pub(crate) struct RolloutBody {
     started_at: String,
     /// The name of the token that started the rollout.
     started_by: Arc<str>,
-    /// `scheduled`, `running`, `soaking` (every agent has answered, and failures still count), `waiting` (for the change
+    /// `scheduled`, `running`, `soaking` (every agent has answered, and failures still count), `waiting` (for the
+    /// change
     /// window or an operator), `paused`, `rolling_back`, `succeeded`, `rolled_back`, `cancelled` or `replaced`.
     state: &'static str,
     to: GroupVersion,
@@ -106,7 +107,7 @@ struct RolloutFailureBody {
 impl RolloutBody {
     pub(crate) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutBody {
         let counts = record.counts;
-        let (reason, until_ms) = explain(fleet, record, now);
+        let (reason, until_ms) = explain_state(fleet, record, now);
         let plan = record.staged_plan();
         let mut failures: Vec<_> = record.failures.iter().collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
@@ -166,7 +167,7 @@ impl RolloutFailureBody {
     }
 }
 
-/// Converts a fleet time to wall time, unless it has passed.
+/// Converts a time on the cluster's replicated clock to wall time. Returns `None` if the time has passed.
 fn wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
     Some(
         now.wall_ms
@@ -175,14 +176,14 @@ fn wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
 }
 
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends.
-fn explain(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<u64>) {
+fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<u64>) {
     if record.state != RolloutState::Running {
         let reason = redact::text(&record.reason);
         if record.state == RolloutState::RolledBack && record.from.is_none() {
-            let kept = record.counts.confirmed;
+            let confirmed_count = record.counts.confirmed;
             return (
                 format!(
-                    "{reason}; there is no earlier version, so agents keep this one ({kept} confirmed it)"
+                    "{reason}; there is no earlier version, so agents keep this one ({confirmed_count} confirmed it)"
                 ),
                 None,
             );

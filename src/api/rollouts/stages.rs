@@ -12,8 +12,8 @@ use utoipa::ToSchema;
 use super::plan::{StageAdvance, selector_text};
 use crate::view::timestamp::rfc3339;
 
-/// A stage and its progress. The counts have the meaning of `RolloutCounts`, for the agents that
-/// the stage adds to the earlier ones.
+/// A stage and its progress. The counts are defined as in `RolloutCounts`, but include only the agents that this stage
+/// adds to the earlier stages.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct RolloutStage {
     advance: StageAdvance,
@@ -36,7 +36,7 @@ pub(super) struct RolloutStage {
     gates: Option<StageGates>,
 }
 
-/// The gates of an opened stage. They include the earlier stages.
+/// The gates of an opened stage. Their counts include the agents of earlier stages.
 #[derive(Debug, Serialize, ToSchema)]
 struct StageGates {
     disconnected: GateValue,

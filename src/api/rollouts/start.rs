@@ -38,8 +38,8 @@ const START_AHEAD_MS_MAX: u64 = 366 * 24 * 3_600_000;
 pub(super) struct NewRollout {
     group: String,
     configuration: NewAssignment,
-    /// One to ten stages, of which the last covers 100 percent. Without stages, the group's pace is
-    /// the plan, and `gates`, `on_gate`, `start_at` and `window` are not allowed.
+    /// One to ten stages, of which the last covers 100 percent. Without stages, the rollout follows the group's `pace`,
+    /// and `gates`, `on_gate`, `start_at` and `window` are not allowed.
     stages: Option<Vec<NewStage>>,
     gates: Option<RolloutGates>,
     on_gate: Option<OnGate>,
@@ -47,20 +47,20 @@ pub(super) struct NewRollout {
     #[schema(format = DateTime)]
     start_at: Option<String>,
     window: Option<RolloutWindow>,
-    /// The id of the group's open rollout, which this one ends.
+    /// The id of the group's open rollout, which the new rollout replaces.
     replaces: Option<String>,
     /// Starts even if connected agents lack some components of the version.
     #[serde(default)]
     pub(super) allow_missing: bool,
-    /// Runs the rollout in this region, with a version of this cluster. Needs `max_affected`.
+    /// Runs the rollout in this region, using a version stored in this cluster. Requires `max_affected`.
     region: Option<String>,
     /// Fails the request with 409 `too_many_affected` if more agents would change.
     pub(super) max_affected: Option<usize>,
 }
 
 impl NewRollout {
-    /// Returns the proposal, with a version that is not rendered yet.
-    pub(super) fn read(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
+    /// Validates the request and builds the proposal. The group's variables are substituted into the version later.
+    pub(super) fn to_proposal(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
         let name = |text, pointer| {
             validate_name(text).map_err(|problem| invalid(pointer, problem.detail()))
         };
@@ -96,7 +96,7 @@ impl NewRollout {
         let stages = stages
             .iter()
             .enumerate()
-            .map(|(index, stage)| stage.read(index));
+            .map(|(index, stage)| stage.to_stage(index));
         let start_ms = self.start_at.as_deref().map(|text| {
             let start_ms =
                 parse_rfc3339(text).filter(|ms| ms.saturating_sub(wall_ms) <= START_AHEAD_MS_MAX);
@@ -109,10 +109,14 @@ impl NewRollout {
         });
         Ok(Some(StagedPlan {
             stages: stages.collect::<Result<_, _>>()?,
-            gates: self.gates.unwrap_or_default().read(),
-            on_gate: self.on_gate.map(OnGate::read).unwrap_or_default(),
+            gates: self.gates.unwrap_or_default().to_gates(),
+            on_gate: self.on_gate.map(OnGate::to_action).unwrap_or_default(),
             start_ms: start_ms.transpose()?,
-            window: self.window.as_ref().map(RolloutWindow::read).transpose()?,
+            window: self
+                .window
+                .as_ref()
+                .map(RolloutWindow::to_window)
+                .transpose()?,
         }))
     }
 }
@@ -124,8 +128,8 @@ pub(crate) async fn start(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewRollout = write.json()?;
-    let query = query.or_max(form.max_affected);
-    let start = form.read(api.backend.now().wall_ms)?;
+    let query = query.with_max_affected(form.max_affected);
+    let start = form.to_proposal(api.backend.now().wall_ms)?;
     if let Some(region) = form.region.filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, &form.configuration, query, &write).await;
     }
@@ -164,7 +168,7 @@ impl RolloutStarter<'_> {
         Err(outcome_error(outdated))
     }
 
-    /// Renders the version and checks the rollout against `view`. `loaded` has the files that are not stored yet.
+    /// Renders the version and checks the rollout against `view`. `loaded` holds the files that are not stored yet.
     pub(super) async fn prepare(
         &self,
         view: &View,
@@ -189,7 +193,7 @@ impl RolloutStarter<'_> {
             Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(boxed_start)),
             None => Proposal::StartRollout(boxed_start),
         };
-        // A rejection is left for `apply`, because this node may be behind.
+        // Ignore a rejection here, because this node's state may be outdated. Applying the log entry decides.
         let simulated = dry_run::apply_to_copy(api, view, write.step_origin(), &proposal);
         if !self.allow_missing
             && let Ok((after, _)) = simulated
@@ -198,7 +202,7 @@ impl RolloutStarter<'_> {
                 .check_components(api, &after.fleet, &start.group)
                 .await?;
         }
-        let dry_run = dry_run::run_on(api, view, self.query, write, &proposal).await?;
+        let dry_run = dry_run::run_on_view(api, view, self.query, write, &proposal).await?;
         Ok((proposal, dry_run))
     }
 }

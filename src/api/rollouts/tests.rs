@@ -27,7 +27,7 @@ async fn app() -> (TestApp, Vec<Value>) {
     (app, versions)
 }
 
-async fn put(app: &TestApp, version: u32, pace: &str) -> Value {
+async fn assign_version(app: &TestApp, version: u32, pace: &str) -> Value {
     let configuration = json!({"name": "edge", "version": version});
     let put = app.write(Method::PUT, "/groups/prod").json(&json!({
         "selector": "env=prod",
@@ -37,14 +37,14 @@ async fn put(app: &TestApp, version: u32, pace: &str) -> Value {
     put.send().await.json()
 }
 
-async fn command(app: &TestApp, id: &str, action: &str) -> TestResponse {
+async fn send_command(app: &TestApp, id: &str, action: &str) -> TestResponse {
     let path = format!("/rollouts/{id}/{action}");
     app.write(Method::POST, &path).send().await
 }
 
 fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
     app.apply(Proposal::NoteRollouts(vec![RolloutNote {
-        rollout: RolloutId(id.parse().expect("the value should be a number")),
+        rollout: RolloutId(id.parse().expect("the ID should be a number")),
         seen: RolloutState::Running,
         counts,
         is_over: false,
@@ -55,13 +55,13 @@ fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
 #[tokio::test]
 async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (app, versions) = app().await;
-    let first = put(&app, 1, "all-at-once").await;
-    let second = put(&app, 2, "slow-start").await;
+    let first = assign_version(&app, 1, "all-at-once").await;
+    let second = assign_version(&app, 2, "slow-start").await;
     let id = second["rollout"]
         .as_str()
         .expect("the ID should be a string");
     assert_ne!(first["rollout"], second["rollout"]);
-    assert_eq!(put(&app, 2, "slow-start").await["rollout"], id);
+    assert_eq!(assign_version(&app, 2, "slow-start").await["rollout"], id);
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     let version = |number: usize| json!({"name": "edge", "version": number, "hash": versions[number - 1]["hash"]});
     assert_eq!((&body["from"], &body["to"]), (&version(1), &version(2)));
@@ -90,8 +90,8 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let next = next.expect("there should be a next page");
     let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
-    let bad = app.get("/rollouts?state=done").await;
-    bad.problem(400, "invalid_parameter");
+    let invalid_state = app.get("/rollouts?state=done").await;
+    invalid_state.problem(400, "invalid_parameter");
     app.get("/rollouts/1")
         .await
         .problem(404, "rollout_not_found");
@@ -101,10 +101,10 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
 }
 
 #[tokio::test]
-async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
+async fn failures_are_redacted_and_sorted_by_frequency() {
     let (app, versions) = app().await;
-    put(&app, 1, "all-at-once").await;
-    let group = put(&app, 2, "all-at-once").await;
+    assign_version(&app, 1, "all-at-once").await;
+    let group = assign_version(&app, 2, "all-at-once").await;
     let hash = versions[1]["hash"]
         .as_str()
         .expect("`hash` should be a string");
@@ -129,14 +129,15 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
         .iter()
         .map(|failure| failure["agents"].clone())
         .collect();
+    // The two login errors differ only in the address, so they are counted as one message.
     assert_eq!(agents, [2, 1]);
     assert!(!body.to_string().contains("hunter22"), "{body}");
 }
 
 #[tokio::test]
-async fn a_settled_version_soaks_while_its_failures_count() {
+async fn a_rollout_is_soaking_once_all_agents_have_confirmed() {
     let (app, _) = app().await;
-    let group = put(&app, 1, "all-at-once").await;
+    let group = assign_version(&app, 1, "all-at-once").await;
     let id = group["rollout"]
         .as_str()
         .expect("the ID should be a string");
@@ -161,22 +162,22 @@ async fn a_settled_version_soaks_while_its_failures_count() {
 #[tokio::test]
 async fn a_rollout_is_paused_resumed_and_rolled_back() {
     let (app, _) = app().await;
-    put(&app, 1, "all-at-once").await;
-    let group = put(&app, 2, "slow-start").await;
+    assign_version(&app, 1, "all-at-once").await;
+    let group = assign_version(&app, 2, "slow-start").await;
     let id = group["rollout"]
         .as_str()
         .expect("the ID should be a string")
         .to_owned();
-    let paused = command(&app, &id, "pause").await.ok(200);
+    let paused = send_command(&app, &id, "pause").await.ok(200);
     assert_eq!(
         (&paused["state"], &paused["reason"]),
         (&json!("paused"), &json!("paused by operator"))
     );
     assert_eq!(
-        command(&app, &id, "resume").await.ok(200)["state"],
+        send_command(&app, &id, "resume").await.ok(200)["state"],
         "running"
     );
-    let rolled_back = command(&app, &id, "rollback").await.ok(200);
+    let rolled_back = send_command(&app, &id, "rollback").await.ok(200);
     assert_eq!(rolled_back["state"], "rolling_back");
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["configuration"]["version"], 1);
@@ -185,14 +186,14 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
         json!(id),
         "the rollback is still in progress"
     );
-    command(&app, &id, "pause")
+    send_command(&app, &id, "pause")
         .await
         .problem(409, "rollout_over");
-    let settled = put(&app, 2, "all-at-once").await;
+    let settled = assign_version(&app, 2, "all-at-once").await;
     let settled = settled["rollout"]
         .as_str()
         .expect("the ID should be a string");
-    let refused = command(&app, settled, "pause").await;
+    let refused = send_command(&app, settled, "pause").await;
     refused.problem(409, "rollout_settled");
     let viewer = app.request(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));
     viewer.role("viewer").send().await.problem(403, "forbidden");

@@ -22,7 +22,7 @@ fn sample_path(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
+async fn every_route_requires_a_role_unless_it_is_public() {
     let app = TestApp::new();
     let mut open = BTreeSet::new();
     for route in routes() {
@@ -45,13 +45,13 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
                     ("operator", Role::Operator),
                     ("admin", Role::Admin),
                 ];
-                for (name, has) in roles {
+                for (name, held) in roles {
                     let response = app
                         .request(route.method.clone(), &path)
                         .role(name)
                         .send()
                         .await;
-                    if has < role {
+                    if held < role {
                         response.problem(403, "forbidden");
                     } else {
                         let status = response.status.as_u16();
@@ -78,7 +78,7 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
 #[tokio::test]
 async fn writes_require_an_operator_and_administration_an_admin() {
     for route in routes() {
-        let guarded = [
+        let admin_paths = [
             "/api/v1/audit",
             "/api/v1/regions/invitations",
             "/api/v1/cluster/join-tokens",
@@ -88,12 +88,12 @@ async fn writes_require_an_operator_and_administration_an_admin() {
         ];
         let area = route.path.split('/').nth(3).unwrap_or_default();
         let changes_cluster = ["cluster", "regions"].contains(&area) && route.method != Method::GET;
-        let is_guarded = guarded.iter().any(|path| route.path.starts_with(path));
-        let needs = if route.path.starts_with("/api/v1/session") {
+        let is_admin_path = admin_paths.iter().any(|path| route.path.starts_with(path));
+        let required = if route.path.starts_with("/api/v1/session") {
             Role::Viewer
         } else if route.path == "/api/v1/enrollment-tokens" && route.method == Method::POST {
             Role::Operator
-        } else if is_guarded || changes_cluster {
+        } else if is_admin_path || changes_cluster {
             Role::Admin
         } else if route.method == Method::GET || route.path == "/api/v1/configurations/check" {
             // The check is read-only; it uses POST because its input does not fit in a URL.
@@ -103,7 +103,7 @@ async fn writes_require_an_operator_and_administration_an_admin() {
         };
         if route.access != Access::Open {
             let (method, path) = (route.method, route.path);
-            assert_eq!(route.access, Access::Needs(needs), "{method} {path}");
+            assert_eq!(route.access, Access::Needs(required), "{method} {path}");
         }
     }
 }
@@ -221,21 +221,21 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
         .await;
     response.problem(413, "payload_too_large");
 
-    let full = TestApp::with(Settings {
+    let busy = TestApp::with(Settings {
         limits: Limits {
             concurrent_calls: 0,
             ..Limits::default()
         },
         ..Settings::default()
     });
-    let response = full.get("/agents").await;
+    let response = busy.get("/agents").await;
     assert_eq!(response.problem(503, "overloaded")["retryable"], true);
     assert_eq!(response.header("retry-after"), "1");
-    full.request(Method::GET, "/health/ready")
+    busy.request(Method::GET, "/health/ready")
         .send()
         .await
         .ok(200);
-    let anonymous = full.request(Method::GET, "/api/v1/agents").send().await;
+    let anonymous = busy.request(Method::GET, "/api/v1/agents").send().await;
     anonymous.problem(401, "unauthenticated");
 }
 
@@ -299,7 +299,7 @@ async fn each_proposal_error_has_its_code() {
             "no",
         ),
     ] {
-        app.fail(Some(error));
+        app.set_error(Some(error));
         let response = app
             .write(Method::PUT, "/groups/edge")
             .json(&body)
@@ -412,7 +412,7 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
         },
         opamp: SubsystemHealth::ok(),
     };
-    app.health(health.clone());
+    app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
     assert_eq!(ready["status"], "degraded");
     assert_eq!(ready["parts"]["history"]["reason"], "postgres is down");
@@ -421,27 +421,27 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
     }
     let full_reason = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
     health.history.reason = full_reason.to_owned();
-    app.health(health.clone());
+    app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
     let anonymized = "Postgres rejected the login: no user \"…\"";
     assert_eq!(ready["parts"]["history"]["reason"], anonymized);
-    let known = app
+    let detailed = app
         .request(Method::GET, "/health/ready")
         .role("viewer")
         .send();
-    let known = known.await.ok(200);
-    assert_eq!(known["parts"]["history"]["reason"], full_reason);
+    let detailed = detailed.await.ok(200);
+    assert_eq!(detailed["parts"]["history"]["reason"], full_reason);
     health.raft = SubsystemHealth {
         state: SubsystemState::Failed,
         reason: "the log is broken".to_owned(),
     };
-    app.health(health.clone());
+    app.set_health(health.clone());
     let response = get("/health/ready").await;
     assert_eq!(response.ok(503)["parts"]["raft"]["status"], "failed");
     assert_eq!(response.header("content-type"), "application/json");
     get("/health/startup").await.ok(200);
     health.started = false;
-    app.health(health);
+    app.set_health(health);
     assert_eq!(get("/health/startup").await.ok(503)["status"], "starting");
     let metrics = get("/metrics").await;
     assert_eq!(metrics.header("content-type"), "text/plain; version=0.0.4");
@@ -449,7 +449,7 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
 }
 
 #[tokio::test]
-async fn the_cluster_shows_its_nodes() {
+async fn cluster_endpoint_lists_the_nodes() {
     let app = TestApp::new();
     app.agent(1, &[]);
     let body = app.get("/cluster").await.ok(200);
@@ -479,14 +479,14 @@ async fn reads_report_freshness_and_can_be_consistent() {
     assert_eq!(local.status, 200);
     assert_eq!(local.header("ampora-leader-contact-ms"), "0");
     assert_ne!(local.header("ampora-applied-index"), "");
-    let waited = app.get("/agents?consistent=true&limit=5").await;
-    assert_eq!(waited.status, 200);
+    let consistent = app.get("/agents?consistent=true&limit=5").await;
+    assert_eq!(consistent.status, 200);
     let wrong = app.get("/agents?consistent=perhaps").await;
     assert_eq!(
         wrong.problem(400, "invalid_parameter")["errors"][0]["pointer"],
         "/query/consistent"
     );
-    app.fail(Some(no_leader()));
+    app.set_error(Some(no_leader()));
     let refused = app.get("/agents?consistent=true").await;
     assert_eq!(
         refused.problem(503, "not_leader")["may_have_taken_effect"],

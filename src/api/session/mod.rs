@@ -34,8 +34,8 @@ use super::problem::{Code, Problem};
 use super::{Api, extract};
 use crate::view::timestamp::rfc3339;
 
-const SESSION_MS: u64 = 12 * 3_600_000;
-const LINK_MS: u64 = 60_000;
+const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
+const LINK_LIFETIME_MS: u64 = 60_000;
 
 /// Limits for the sign-in request body, which is read before authentication.
 const BODY_BYTES_MAX: usize = 1024;
@@ -54,9 +54,10 @@ enum SignIn {
 pub(crate) struct Session {
     /// When the browser session ends; null for other callers.
     expires_at: Option<String>,
-    /// The name of the token, or the user that a proxy names.
+    /// The name of the token, or the user name that an authenticating proxy sent.
     name: Arc<str>,
-    /// The session began without a quorum. It has the role `viewer` and works only on this node.
+    /// Whether the session began while the cluster had no quorum. Such a session has the role `viewer` and works only
+    /// on this node.
     read_only: bool,
     #[schema(pattern = "^(viewer|operator|admin)$")]
     role: &'static str,
@@ -119,9 +120,9 @@ pub(crate) async fn sign_in(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     if browser::is_same_origin(&parts.uri, &parts.headers) == Some(false) {
-        return Err(browser::cross_origin());
+        return Err(browser::cross_origin_error());
     }
-    let _waiting = admit_anonymous(&api, client)?;
+    let _slot = admit_anonymous(&api, client)?;
     let body = extract::read(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
     let author = |token| Author {
         token,
@@ -143,7 +144,7 @@ pub(crate) async fn sign_in(
         auth::count_failure(&api, client)?;
         return Err(unauthenticated(refusal));
     };
-    let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_MS)?;
+    let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_LIFETIME_MS)?;
     let session = Session::of(&api, &caller);
     Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
 }
@@ -153,7 +154,7 @@ async fn sign_in_with_token(
     text: &str,
     author: impl FnOnce(Arc<Token>) -> Author,
 ) -> Result<Option<Ticket>, Problem> {
-    let Some(token) = auth::token_with_text(api, text) else {
+    let Some(token) = auth::token_with_secret(api, text) else {
         return Ok(None);
     };
     let lifetime_ms = lifetime_ms(api, &token);
@@ -180,7 +181,7 @@ async fn sign_in_with_code(
     };
     code.catch_up(api, client).await;
     let (scope, link) = (code.scope(), code.hash());
-    // Guessed codes must not reach the log.
+    // Check the code locally first, so that guessed codes cause no writes to the Raft log.
     let has_link = |token: &Arc<Token>| {
         let sessions = scope.sessions(api, token).unwrap_or_default();
         sessions.link(&link, scope.now_ms(api)).is_some()
@@ -205,7 +206,7 @@ pub(crate) async fn sign_out(
     client: ClientAddr,
     url: RequestedUrl,
 ) -> Result<Response, Problem> {
-    let removal = ticket::cookie(&api, &url, "", 0)?;
+    let clearing_cookie = ticket::cookie(&api, &url, "", 0)?;
     if let Credential::Session { scope, hash, .. } = caller.credential
         && let Some(token) = auth::token_with_id(&api, &caller.token)
     {
@@ -217,9 +218,9 @@ pub(crate) async fn sign_out(
         let ended = scope
             .change(&api, &author, BrowserChange::SignOut(hash))
             .await;
-        ended.map_err(|error| Problem::from(error).header(SET_COOKIE, removal.clone()))?;
+        ended.map_err(|error| Problem::from(error).header(SET_COOKIE, clearing_cookie.clone()))?;
     }
-    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, removal)]).into_response())
+    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, clearing_cookie)]).into_response())
 }
 
 /// `POST /session/links`.
@@ -231,7 +232,7 @@ pub(crate) async fn create_link(
     url: RequestedUrl,
 ) -> Result<(StatusCode, Json<Link>), Problem> {
     let (scope, left_ms) = match caller.credential {
-        Credential::Token => (SessionScope::Cluster, SESSION_MS),
+        Credential::Token => (SessionScope::Cluster, SESSION_LIFETIME_MS),
         Credential::Session { scope, left_ms, .. } => (scope, left_ms),
         Credential::Proxy | Credential::Region => {
             return Err(Problem::new(
@@ -246,11 +247,11 @@ pub(crate) async fn create_link(
     let change = |hash, now_ms| {
         BrowserChange::CreateLink(LoginLink {
             hash,
-            expires_at_ms: now_ms + LINK_MS,
+            expires_at_ms: now_ms + LINK_LIFETIME_MS,
             session_expires_at_ms: now_ms + left_ms,
         })
     };
-    let expires_at = rfc3339(api.backend.now().wall_ms + LINK_MS);
+    let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
     let code = issue(
         &api,
         &Author {
@@ -307,10 +308,11 @@ async fn issue(
 /// Returns how long a new session of a token lasts.
 fn lifetime_ms(api: &Api, token: &Token) -> u64 {
     let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
-    SESSION_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
+    SESSION_LIFETIME_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
 }
 
-/// Limits the requests that wait before their client is authenticated, in total and for each address.
+/// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
+/// per client address.
 fn admit_anonymous(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
     let admitted = api.sign_ins.begin(&client.0.to_string().into());
     admitted.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))

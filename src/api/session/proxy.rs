@@ -1,14 +1,14 @@
-//! Single sign-on: a trusted proxy names the user and the role in headers.
+//! Single sign-on: a trusted proxy authenticates the user, and sends the user's name and role in headers.
 
 use ampora_raft::records::Role;
 
 use crate::api::auth::{Caller, Credential, unauthenticated};
-use crate::api::browser::{Ingress, text};
+use crate::api::browser::{Ingress, single_header};
 use crate::api::problem::Problem;
 use crate::api::{Api, tokens};
 
-const USER: &str = "x-forwarded-user";
-const ROLE: &str = "x-forwarded-role";
+const USER_HEADER: &str = "x-forwarded-user";
+const ROLE_HEADER: &str = "x-forwarded-role";
 const USER_BYTES_MAX: usize = 128;
 
 /// Returns the user that a trusted proxy names, or `None` if the headers are absent or must be ignored.
@@ -26,13 +26,15 @@ pub(crate) fn proxy_user<B>(
     let is_valid = |user: &&str| {
         (1..=USER_BYTES_MAX).contains(&user.len()) && !user.contains(char::is_control)
     };
-    let user = text(headers, USER).filter(is_valid).ok_or_else(|| {
-        unauthenticated(&format!(
-            "X-Forwarded-User must be one name of 1 to {USER_BYTES_MAX} bytes"
-        ))
-    })?;
-    let role = if headers.contains_key(ROLE) {
-        tokens::role(text(headers, ROLE).unwrap_or_default())
+    let user = single_header(headers, USER_HEADER)
+        .filter(is_valid)
+        .ok_or_else(|| {
+            unauthenticated(&format!(
+                "X-Forwarded-User must be one name of 1 to {USER_BYTES_MAX} bytes"
+            ))
+        })?;
+    let role = if headers.contains_key(ROLE_HEADER) {
+        tokens::parse_role(single_header(headers, ROLE_HEADER).unwrap_or_default())
             .map_err(|_| unauthenticated("X-Forwarded-Role must be viewer, operator or admin"))?
     } else {
         Role::Viewer
@@ -51,5 +53,6 @@ pub(crate) fn proxy_user<B>(
 
 /// Returns whether a request comes from a trusted proxy and names a user.
 pub(crate) fn has_user_header<B>(request: &http::Request<B>) -> bool {
-    Ingress::of(request.extensions()).is_trusted_proxy && request.headers().contains_key(USER)
+    Ingress::of(request.extensions()).is_trusted_proxy
+        && request.headers().contains_key(USER_HEADER)
 }

@@ -1,4 +1,5 @@
-//! Stores browser sessions: in the fleet, or in the memory of this node while the log accepts no entries.
+//! Stores browser sessions: in the replicated state (the *fleet*), or in this node's memory while the Raft log accepts
+//! no writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub(super) struct Author {
 impl SessionScope {
     /// Reads the clock by which sessions expire.
     ///
-    /// Deadline time stands still without a leader, so the sessions stored on this node use boot time.
+    /// The replicated clock does not advance without a leader, so sessions stored on this node use its boot time.
     pub(super) fn now_ms(self, api: &Api) -> u64 {
         let now = api.backend.now();
         match self {
@@ -67,7 +68,7 @@ impl SessionScope {
             let mut by_token = api.local_sessions.lock();
             by_token.retain(|hash, _| fleet.token(hash).is_some());
             let sessions = by_token.entry(token.hash).or_default();
-            if let Some(changed) = sessions.changed(change, now_ms) {
+            if let Some(changed) = sessions.with_change(change, now_ms) {
                 *sessions = Arc::new(changed);
             }
             return Ok(0);
@@ -83,7 +84,7 @@ impl SessionScope {
             idempotency: None,
         };
         let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
-        // The audit log has a size limit, so a viewer who could write to it could push out the records of others.
+        // The audit log has a size limit, so a viewer's changes are not audited: they could evict other records.
         let proposal = if token.role > Role::Viewer {
             proposal.by_operator(author.client.0.to_string().into())
         } else {

@@ -5,7 +5,7 @@ use ampora_raft::records::Role;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{LINK_MS, SESSION_MS};
+use super::{LINK_LIFETIME_MS, SESSION_LIFETIME_MS};
 use crate::api::backend::ProposeError;
 use crate::api::browser::Ingress;
 use crate::api::settings::Settings;
@@ -36,7 +36,13 @@ async fn sign_in(app: &TestApp, name: &str) -> String {
     cookie(&post(app, &json!({"token": format!("amp_{name}")})).await)
 }
 
-fn from_page<'a>(app: &'a TestApp, cookie: &str, method: Method, path: &str) -> TestRequest<'a> {
+/// Builds a same-origin request with the session cookie, as the dashboard would send it.
+fn browser_request<'a>(
+    app: &'a TestApp,
+    cookie: &str,
+    method: Method,
+    path: &str,
+) -> TestRequest<'a> {
     let cookies = format!("other=ä; {cookie}");
     app.request(method, path)
         .header("cookie", &cookies)
@@ -44,7 +50,7 @@ fn from_page<'a>(app: &'a TestApp, cookie: &str, method: Method, path: &str) -> 
 }
 
 async fn is_signed_in(app: &TestApp, cookie: &str) -> bool {
-    let status = from_page(app, cookie, Method::GET, SESSION)
+    let status = browser_request(app, cookie, Method::GET, SESSION)
         .send()
         .await
         .status;
@@ -54,7 +60,7 @@ async fn is_signed_in(app: &TestApp, cookie: &str) -> bool {
 
 /// Creates a login link and returns the body that redeems it.
 async fn link(app: &TestApp, cookie: &str) -> Value {
-    let link = from_page(app, cookie, Method::POST, LINKS)
+    let link = browser_request(app, cookie, Method::POST, LINKS)
         .send()
         .await
         .ok(201);
@@ -64,21 +70,23 @@ async fn link(app: &TestApp, cookie: &str) -> Value {
 #[tokio::test]
 async fn a_session_has_the_role_of_its_token_until_the_user_signs_out() {
     let app = TestApp::new();
-    let (one, other) = (
+    let (first, other) = (
         sign_in(&app, "operator").await,
         sign_in(&app, "operator").await,
     );
-    let user = from_page(&app, &one, Method::GET, SESSION)
+    let user = browser_request(&app, &first, Method::GET, SESSION)
         .send()
         .await
         .ok(200);
     assert_eq!(user["role"], "operator");
     assert_eq!(user["expires_at"], "2023-11-15T10:13:20.000Z");
     sign_in(&app, "admin").await;
-    assert!(!is_signed_in(&app, &one.replace("operator", "admin")).await);
-    let out = from_page(&app, &one, Method::DELETE, SESSION).send().await;
-    assert!(out.header("set-cookie").contains("Max-Age=0"));
-    assert!(!is_signed_in(&app, &one).await);
+    assert!(!is_signed_in(&app, &first.replace("operator", "admin")).await);
+    let sign_out = browser_request(&app, &first, Method::DELETE, SESSION)
+        .send()
+        .await;
+    assert!(sign_out.header("set-cookie").contains("Max-Age=0"));
+    assert!(!is_signed_in(&app, &first).await);
     assert!(is_signed_in(&app, &other).await);
     assert_eq!(
         app.get("/activity").await.ok(200)["items"][0]["action"],
@@ -99,7 +107,7 @@ async fn a_session_ends_after_twelve_hours_or_with_its_token() {
     });
     app.token("viewer", Role::Viewer, None);
     app.token("operator", Role::Admin, None);
-    app.advance_fleet_time(SESSION_MS - 1);
+    app.advance_fleet_time(SESSION_LIFETIME_MS - 1);
     for ended in [brief, revoked, replaced] {
         assert!(!is_signed_in(&app, &ended).await, "{ended}");
     }
@@ -123,16 +131,18 @@ async fn the_twenty_first_session_ends_the_oldest() {
 async fn a_link_works_once_for_a_minute_and_does_not_extend_a_session() {
     let app = TestApp::new();
     let first = sign_in(&app, "admin").await;
-    let late = link(&app, &first).await;
-    app.advance_fleet_time(LINK_MS);
-    post(&app, &late).await.problem(401, "unauthenticated");
+    let expired_link = link(&app, &first).await;
+    app.advance_fleet_time(LINK_LIFETIME_MS);
+    post(&app, &expired_link)
+        .await
+        .problem(401, "unauthenticated");
     let code = link(&app, &first).await;
     let as_cookie = format!("ampora_session_00000000={}", code["code"].as_str().unwrap());
     assert!(!is_signed_in(&app, &as_cookie).await);
     let second = cookie(&post(&app, &code).await);
     post(&app, &code).await.problem(401, "unauthenticated");
     assert!(is_signed_in(&app, &second).await);
-    app.advance_fleet_time(SESSION_MS - LINK_MS);
+    app.advance_fleet_time(SESSION_LIFETIME_MS - LINK_LIFETIME_MS);
     assert!(!is_signed_in(&app, &second).await);
 }
 
@@ -172,30 +182,30 @@ async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
 #[tokio::test]
 async fn a_session_created_without_a_quorum_stays_read_only() {
     let app = TestApp::new();
-    app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
+    app.set_error(Some(ProposeError::Unavailable("no quorum".to_owned())));
     let first = sign_in(&app, "admin").await;
-    app.fail(None);
+    app.set_error(None);
     let second = cookie(&post(&app, &link(&app, &first).await).await);
     assert!(!is_signed_in(&app, &first.replace("=0_", "=1_")).await);
     for cookie in [&first, &second] {
-        let user = from_page(&app, cookie, Method::GET, SESSION)
+        let user = browser_request(&app, cookie, Method::GET, SESSION)
             .send()
             .await
             .ok(200);
         assert_eq!(user["read_only"], true);
-        let change = from_page(&app, cookie, Method::DELETE, "/api/v1/groups/a");
+        let change = browser_request(&app, cookie, Method::DELETE, "/api/v1/groups/a");
         change.send().await.problem(403, "forbidden");
     }
-    app.advance_boot_time(SESSION_MS);
+    app.advance_boot_time(SESSION_LIFETIME_MS);
     assert!(!is_signed_in(&app, &first).await);
 }
 
 #[tokio::test]
 async fn a_node_that_is_behind_waits_for_the_session() {
-    // Both nodes draw the same random numbers, so the same calls give them the same log.
+    // Both nodes generate the same random numbers, so signing in on `behind` simulates replication from `ahead`.
     let (ahead, behind) = (TestApp::new(), TestApp::new());
     let cookie = sign_in(&ahead, "admin").await;
-    let early = from_page(&behind, &cookie, Method::GET, SESSION).header("x-request-id", "a");
+    let early = browser_request(&behind, &cookie, Method::GET, SESSION).header("x-request-id", "a");
     let (response, _) = tokio::join!(biased; early.send(), sign_in(&behind, "admin"));
     response.ok(200);
 }
@@ -207,7 +217,7 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
         is_tls: true,
         is_trusted_proxy: false,
     };
-    for (ingress, end) in [
+    for (ingress, suffix) in [
         (Ingress::default(), ""),
         (PROXY, "; Secure"),
         (tls, "; Secure"),
@@ -219,7 +229,7 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
         let response = request.json(&json!({"token": "amp_admin"})).send().await;
         let cookie = response.header("set-cookie");
         assert!(
-            cookie.ends_with(&format!("; HttpOnly; SameSite=Strict{end}")),
+            cookie.ends_with(&format!("; HttpOnly; SameSite=Strict{suffix}")),
             "{cookie}"
         );
     }

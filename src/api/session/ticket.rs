@@ -1,4 +1,4 @@
-//! The text of a session cookie or login code, and the cookie that carries it.
+//! Parses and formats *tickets*, the secret values in session cookies and login links, and builds the session cookie.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::api::problem::{Code, Problem};
 const CATCH_UP_STEPS: u32 = 100;
 const CATCH_UP_STEP: Duration = Duration::from_millis(20);
 
-/// Refers to a session or login link. Its text is `INDEX_TOKEN_SECRET`.
+/// Refers to a session or login link. Its text form is `<log index>_<token ID>_<secret>`.
 pub(crate) struct Ticket {
     /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
     pub(super) index: u64,
@@ -99,13 +99,13 @@ impl Ticket {
     }
 
     /// Waits briefly until this node has applied the ticket's log entry. Behind a load balancer, the first
-    /// request after signing in can be faster than replication.
+    /// request after signing in can reach a node before the session has been replicated to it.
     pub(crate) async fn catch_up(&self, api: &Api, client: ClientAddr) {
         let is_behind = || api.backend.view().applied_index < self.index;
         if !is_behind() {
             return;
         }
-        let Ok(_waiting) = super::admit_anonymous(api, client) else {
+        let Ok(_slot) = super::admit_anonymous(api, client) else {
             return;
         };
         for _ in (0..CATCH_UP_STEPS).take_while(|_| is_behind()) {
@@ -120,7 +120,8 @@ impl fmt::Display for Ticket {
     }
 }
 
-/// Cookies ignore ports, so the name contains the start of the cluster id to keep clusters on one host apart.
+/// Returns the name of the session cookie. Browsers share cookies between the ports of a host, so the name includes a
+/// prefix of the cluster id.
 fn cookie_name(api: &Api) -> String {
     format!(
         "ampora_session_{:08x}",

@@ -16,7 +16,7 @@ use crate::view::timestamp::rfc3339;
 
 /// The maximum number of problems in a summary.
 const CONCERNS_MAX: usize = 50;
-/// The maximum number of quarantines and paused rollouts among them.
+/// The maximum number of quarantines and paused rollouts in a summary.
 const GROUP_CONCERNS_MAX: usize = 25;
 
 /// How urgent a problem is.
@@ -36,7 +36,8 @@ pub(super) struct Concern {
     severity: ConcernSeverity,
     /// The problem in one sentence.
     text: String,
-    /// The redacted message of one agent. The others differ at most in numbers, uids and addresses.
+    /// The redacted message of one agent. The messages of the other agents differ from it only in numbers, uids and
+    /// addresses.
     message: Option<Arc<str>>,
     agents: usize,
     /// At most 10 of the affected groups.
@@ -46,7 +47,7 @@ pub(super) struct Concern {
     filter: Option<String>,
 }
 
-/// Returns errors before warnings. Agent problems, however many, never displace cluster problems.
+/// Lists the current problems, errors before warnings. If there are too many, the problems of agents are dropped first.
 pub(super) fn concerns(
     index: &AgentIndex,
     status: &RaftStatus,
@@ -94,13 +95,13 @@ pub(super) fn concerns(
         .open_rollouts()
         .filter_map(|rollout| Concern::pause(rollout));
     let groups = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
-    let all = no_quorum
+    let candidates = no_quorum
         .into_iter()
         .chain(nodes)
         .chain(backup)
         .chain(groups)
         .chain(index.problems().map(Concern::of_agents));
-    let mut concerns: Vec<_> = all.take(CONCERNS_MAX).collect();
+    let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();
     concerns.sort_by_key(|concern| concern.severity);
     concerns
 }
@@ -131,19 +132,19 @@ impl Concern {
             .as_ref()?
             .next
             .as_ref()?;
-        let blocked = rollout
+        let quarantine = rollout
             .quarantined
             .iter()
-            .find(|blocked| blocked.version.hash == next.hash)?;
+            .find(|quarantine| quarantine.version.hash == next.hash)?;
         let text = format!(
             "{}@{} is quarantined in {}",
             next.configuration, next.version, rollout.group
         );
         Some(Self {
-            message: Some(redact::text(blocked.message()).into()),
-            agents: blocked.failures as usize,
+            message: Some(redact::text(quarantine.message()).into()),
+            agents: quarantine.failures as usize,
             groups: vec![Arc::clone(&rollout.group)],
-            ..Self::warning("quarantined", text, blocked.since_ms)
+            ..Self::warning("quarantined", text, quarantine.since_ms)
         })
     }
 

@@ -1,4 +1,5 @@
-//! `GET /summary`: the fleet at a glance. It reads counts that the index keeps, and never scans the agents.
+//! `GET /summary`: an overview of the fleet. The handler reads precomputed counts from the agent index, and never scans
+//! the agents.
 
 mod attention;
 
@@ -56,7 +57,7 @@ struct RolloutTotals {
     paused: usize,
 }
 
-/// The cluster as this node knows it.
+/// The state of the cluster, as seen from this node.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
 struct ClusterSummary {
     /// Null while the cluster has no name.
@@ -72,7 +73,7 @@ impl FleetSummary {
     /// Returns the summary without a trend.
     pub(super) fn of(api: &Api, index: &AgentIndex, status: &RaftStatus) -> Self {
         let fleet = &index.fleet;
-        let nodes = cluster::ids(&View::from(index), status);
+        let nodes = cluster::member_ids(&View::from(index), status);
         let unreachable = api.backend.unreachable();
         // Without a quorum, the log cannot record that a node is gone.
         let is_down = |id: &_| {
@@ -119,7 +120,7 @@ impl FleetSummary {
         }
     }
 
-    /// Returns `true` if the summaries differ in more than times and the log index.
+    /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
         let [a, b] = [self, other].map(|summary| {
             (
@@ -129,9 +130,9 @@ impl FleetSummary {
                 &summary.cluster,
             )
         });
-        let [these, those] =
+        let [own_concerns, other_concerns] =
             [self, other].map(|summary| summary.attention.iter().map(Concern::content));
-        a != b || these.ne(those)
+        a != b || own_concerns.ne(other_concerns)
     }
 }
 

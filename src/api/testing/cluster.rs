@@ -20,7 +20,7 @@ pub(super) struct FakeCluster {
     /// The leader after a transfer. Initially, node 1 leads.
     pub(super) leader: Option<NodeId>,
     /// The number of leadership transfers, each of which starts a new term.
-    pub(super) terms: u64,
+    pub(super) leader_transfers: u64,
     /// The replication progress that the leader reports.
     pub(super) progress: Option<Progress>,
     /// The address and token of the last join request.
@@ -63,7 +63,7 @@ impl MemoryBackend {
         }
         if let MemberStep::Lead(to) = &step {
             state.cluster.leader = to.or(Some(NodeId(2)));
-            state.cluster.terms += 1;
+            state.cluster.leader_transfers += 1;
         }
         state.cluster.steps.push(step);
     }
@@ -106,7 +106,7 @@ impl TestApp {
     }
 
     /// Creates live members: nodes 1 to `voters` are voters, and the rest are learners.
-    pub(crate) fn members(&self, voters: u64, learners: u64) {
+    pub(crate) fn add_members(&self, voters: u64, learners: u64) {
         let level = FEATURE_LEVEL;
         self.apply(Proposal::SetFeatureLevel { level });
         self.members_before_upgrade(voters, learners);
@@ -130,7 +130,7 @@ impl TestApp {
     }
 
     /// Returns the membership changes that handlers requested.
-    pub(crate) fn steps(&self) -> Vec<MemberStep> {
+    pub(crate) fn membership_steps(&self) -> Vec<MemberStep> {
         self.memory.state.lock().cluster.steps.clone()
     }
 

@@ -30,7 +30,7 @@ impl TestApp {
     }
 
     /// Returns a node that has its own agent index and event stream. Several nodes may share the backend.
-    pub(crate) fn over(memory: &Arc<super::MemoryBackend>, settings: Settings) -> Self {
+    pub(crate) fn with_backend(memory: &Arc<super::MemoryBackend>, settings: Settings) -> Self {
         let journal = Arc::default();
         memory.state.lock().journals.push(Arc::clone(&journal));
         let api = Api::new(Arc::clone(memory) as Arc<dyn Backend>, settings, journal);
@@ -95,8 +95,8 @@ impl TestApp {
         response.json()
     }
 
-    /// Returns the numbers of the agents that a viewer gets for a query, read in pages of two.
-    pub(crate) async fn listed(&self, query: &str) -> Vec<u128> {
+    /// Lists agents as a viewer, in pages of two, and returns their UIDs as numbers.
+    pub(crate) async fn list_agents(&self, query: &str) -> Vec<u128> {
         let (mut numbers, mut next) = (Vec::new(), String::new());
         loop {
             let page = self
@@ -111,9 +111,10 @@ impl TestApp {
         }
     }
 
-    /// Returns the numbers of the agents that match a filter for a viewer.
-    pub(crate) async fn filtered(&self, filter: &str) -> Vec<u128> {
-        self.listed(&format!("filter={}", encoded(filter))).await
+    /// Lists the agents that match a filter as a viewer, and returns their UIDs as numbers.
+    pub(crate) async fn filter_agents(&self, filter: &str) -> Vec<u128> {
+        self.list_agents(&format!("filter={}", encoded(filter)))
+            .await
     }
 }
 

@@ -61,7 +61,7 @@ impl TestResponse {
     }
 
     /// Asserts that the response conforms to the OpenAPI document.
-    fn check(&self, method: &Method, path: &str) {
+    fn assert_matches_openapi(&self, method: &Method, path: &str) {
         let Some(operation) = validate::operation(&DOCUMENT, method.as_str(), path) else {
             return;
         };
@@ -140,7 +140,7 @@ impl<'a> TestRequest<'a> {
             .get("content-type")
             .is_some_and(|media| media == crate::api::events::MEDIA_TYPE)
         {
-            // An event stream has no end.
+            // An event stream never ends, so read only its first chunk.
             body = Body::from_stream(futures_util::StreamExt::take(body.into_data_stream(), 1));
         }
         let buffered = TestResponse {
@@ -148,7 +148,7 @@ impl<'a> TestRequest<'a> {
             headers: parts.headers,
             body: body.collect().await?.to_bytes(),
         };
-        buffered.check(&method, &path);
+        buffered.assert_matches_openapi(&method, &path);
         Ok(buffered)
     }
 }

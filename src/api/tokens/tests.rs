@@ -16,7 +16,7 @@ impl TestApp {
         self.as_admin(Method::POST, path).json(&form).send().await
     }
 
-    async fn with_token(&self, token: &Value) -> TestResponse {
+    async fn get_with_token(&self, token: &Value) -> TestResponse {
         let header = format!(
             "Bearer {}",
             token.as_str().expect("the field should be a string")
@@ -38,7 +38,7 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     );
     assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
     assert_eq!(created["created_by"], "admin");
-    app.with_token(&created["token"]).await.ok(200);
+    app.get_with_token(&created["token"]).await.ok(200);
     let listed = app.as_admin(Method::GET, "/tokens").send().await;
     let text = String::from_utf8(listed.body.to_vec()).expect("the body should be UTF-8");
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
@@ -47,14 +47,14 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
         .cloned()
         .expect("`items` should be an array");
     let found = items.iter().find(|item| item["id"] == created["id"]);
-    assert_eq!(found.expect("the token is listed")["role"], "viewer");
+    assert_eq!(found.expect("the token should be listed")["role"], "viewer");
     let path = format!(
         "/tokens/{}",
         created["id"].as_str().expect("the ID should be a string")
     );
     let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
-    app.with_token(&created["token"])
+    app.get_with_token(&created["token"])
         .await
         .problem(401, "unauthenticated");
     let again = app.as_admin(Method::DELETE, &path).send().await;
@@ -99,6 +99,7 @@ async fn last_admin_token_cannot_be_revoked() {
             .send()
     };
     delete("admin").await.problem(409, "last_admin_token");
+    // This admin token has already expired, because the test clock starts at 5000 ms.
     app.token("short", Role::Admin, Some(5_000));
     delete("admin").await.problem(409, "last_admin_token");
     app.token("other", Role::Admin, None);
@@ -109,7 +110,7 @@ async fn last_admin_token_cannot_be_revoked() {
 #[tokio::test]
 async fn invalid_token_requests_are_rejected_with_a_pointer() {
     let app = TestApp::new();
-    let refused = |form: Value, pointer: &'static str| {
+    let assert_rejected = |form: Value, pointer: &'static str| {
         let request = app.create_token("/tokens", form);
         async move {
             let body = request.await.problem(422, "validation_failed");
@@ -117,11 +118,11 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
         }
     };
     for name in ["", " a", "a ", "node:1", "a\nb", "ä", &"a".repeat(64)] {
-        refused(json!({"name": name, "role": "viewer"}), "/name").await;
+        assert_rejected(json!({"name": name, "role": "viewer"}), "/name").await;
     }
-    refused(json!({"name": "a", "role": "root"}), "/role").await;
+    assert_rejected(json!({"name": "a", "role": "root"}), "/role").await;
     for ttl in [0, 315_360_001] {
-        refused(
+        assert_rejected(
             json!({"name": "a", "role": "viewer", "ttl_seconds": ttl}),
             "/ttl_seconds",
         )
@@ -161,7 +162,7 @@ async fn enrollment_token_is_not_an_api_token() {
         (&created["state"], &created["used"], &created["uses"]),
         (&json!("active"), &json!(0), &Value::Null)
     );
-    app.with_token(&created["token"])
+    app.get_with_token(&created["token"])
         .await
         .problem(401, "unauthenticated");
 }

@@ -177,10 +177,10 @@ pub(super) fn name(text: &str) -> Result<String, String> {
 /// Maximum length of a name, as in the REST API.
 const NAME_BYTES_MAX: usize = 63;
 
-/// `NAME` or `NAME@V`.
+/// A reference to a configuration version, written as `NAME` or `NAME@V`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionName {
-    /// The configuration.
+    /// The name of the configuration.
     pub name: String,
     /// The version number, or `None` for the newest version.
     pub version: Option<u32>,
@@ -216,23 +216,23 @@ mod tests {
 
     #[test]
     fn names_follow_the_rules_of_the_rest_api() {
-        for good in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
-            assert_eq!(name(good).as_deref(), Ok(good));
+        for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
+            assert_eq!(name(valid).as_deref(), Ok(valid));
         }
-        for bad in ["", "-a", ".", "..", "A", "a/b", "a@1", "ä", &"a".repeat(64)] {
-            assert!(name(bad).is_err(), "{bad}");
+        for invalid in ["", "-a", ".", "..", "A", "a/b", "a@1", "ä", &"a".repeat(64)] {
+            assert!(name(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn version_follows_an_at_sign() {
+    fn version_number_is_parsed_after_an_at_sign() {
         let versioned = |name: &str, version| VersionName {
             name: name.to_owned(),
             version,
         };
         assert_eq!(version_name("edge"), Ok(versioned("edge", None)));
         assert_eq!(version_name("edge@3"), Ok(versioned("edge", Some(3))));
-        for bad in [
+        for invalid in [
             "edge@",
             "edge@0",
             "edge@x",
@@ -241,7 +241,7 @@ mod tests {
             "@1",
             "edge@4294967296",
         ] {
-            assert!(version_name(bad).is_err(), "{bad}");
+            assert!(version_name(invalid).is_err(), "{invalid}");
         }
     }
 }

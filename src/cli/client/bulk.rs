@@ -30,7 +30,8 @@ impl BulkArgs {
     }
 }
 
-/// Asks for confirmation above [`CONFIRMATION_THRESHOLD`] agents. Fails if there is no terminal to ask on.
+/// Asks for confirmation if more than [`CONFIRMATION_THRESHOLD`] agents are affected. Fails if the user declines or
+/// there is no terminal.
 ///
 /// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
 /// confirmation.
@@ -51,7 +52,7 @@ pub(super) fn confirm(
         });
     }
     let mut out = std::io::stderr().lock();
-    // If the prompt cannot be written, no confirmation will be read either.
+    // A write error can be ignored: a user who sees no prompt does not confirm, so the command fails.
     drop(write!(out, "{what}. Continue? [y/N] ").and_then(|()| out.flush()));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
@@ -73,8 +74,8 @@ mod tests {
     #[test]
     fn only_y_and_yes_confirm() {
         assert!(is_yes("y\n") && is_yes(" Yes \n"));
-        for no in ["", "\n", "n\n", "yep\n", "no\n"] {
-            assert!(!is_yes(no), "{no:?}");
+        for answer in ["", "\n", "n\n", "yep\n", "no\n"] {
+            assert!(!is_yes(answer), "{answer:?}");
         }
     }
 }

@@ -10,13 +10,13 @@ use super::with_node;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext};
 
-/// The share of a limit above which the check fails.
+/// The check fails if a resource uses more than this fraction of its limit.
 const SHARE_MAX: f64 = 0.8;
 
 const VIEW: Renderers = Renderers {
-    text,
+    text: capacity_text,
     names: |response| {
-        near_limit(response)
+        resources_near_limit(response)
             .map(|item| cell(item, "/name"))
             .collect()
     },
@@ -25,7 +25,7 @@ const VIEW: Renderers = Renderers {
 /// Prints the usage of each resource.
 ///
 /// # Errors
-/// Fails if the request fails, a member is not included, or a resource is close to its limit.
+/// Fails if the request fails, a member's usage is missing, or a resource is close to its limit.
 pub(in crate::cli) fn check_capacity(
     connection: ConnectionArgs,
     process: &ProcessContext,
@@ -42,23 +42,23 @@ pub(in crate::cli) fn check_capacity(
         }
         Err(CliError::Failed(format!(
             "above {} of the limit: {names}",
-            percent(SHARE_MAX)
+            format_percent(SHARE_MAX)
         )))
     })
 }
 
 /// Returns the resources that are close to their limits.
-fn near_limit(response: &Value) -> impl Iterator<Item = &Value> {
+fn resources_near_limit(response: &Value) -> impl Iterator<Item = &Value> {
     items(response, "items")
         .iter()
         .filter(|item| item["share"].as_f64() > Some(SHARE_MAX))
 }
 
-fn percent(share: f64) -> String {
+fn format_percent(share: f64) -> String {
     format!("{:.0} %", share * 100.0)
 }
 
-fn text(response: &Value, _: &RenderOptions) -> String {
+fn capacity_text(response: &Value, _: &RenderOptions) -> String {
     let rows = items(response, "items").iter().map(|item| {
         let amount = |field: &str| match (item[field].as_u64(), item["unit"].as_str()) {
             (None, _) => "-".to_owned(),
@@ -68,7 +68,7 @@ fn text(response: &Value, _: &RenderOptions) -> String {
         };
         let share = item["share"]
             .as_f64()
-            .map_or_else(|| "-".to_owned(), percent);
+            .map_or_else(|| "-".to_owned(), format_percent);
         vec![
             cell(item, "/name"),
             amount("used"),
@@ -80,7 +80,7 @@ fn text(response: &Value, _: &RenderOptions) -> String {
     });
     let head = ["RESOURCE", "USED", "LIMIT", "SHARE", "NODE", "KNOB"];
     let mut text = table(&head, rows.collect(), "nothing was measured");
-    for item in near_limit(response) {
+    for item in resources_near_limit(response) {
         let [name, knob, advice] = ["/name", "/knob", "/advice"].map(|field| cell(item, field));
         text.push_str(&format!("\n{name} ({knob}): {advice}\n"));
     }

@@ -1,5 +1,5 @@
-//! `ampora check collector`: shows the errors and pipelines of a collector configuration. Only
-//! `--group` needs a node.
+//! `ampora check collector`: shows the errors and pipelines of a collector configuration. The command connects to a
+//! node only if `--group` is given.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use super::error::ClientError;
 use super::http::{Body, Call, Client};
 use super::output::{Output, Renderers};
 use super::text::{cell, counted, escape, items, number, text_at};
-use super::{connect, output, runtime};
+use super::{build_runtime, connect, output_settings};
 use crate::api::check_files;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, print};
@@ -35,7 +35,7 @@ pub struct CollectorArgs {
     connection: ConnectionArgs,
 }
 
-/// An input file, with its path and the name that findings use for it.
+/// An input file, with its path and the name by which findings (errors and warnings) refer to it.
 struct InputFile {
     path: String,
     name: String,
@@ -53,18 +53,18 @@ pub(in crate::cli) fn check_collector(
 ) -> Result<(), CliError> {
     let files = read_files(&args.files)?;
     let connection = args.connection.or(leading_args);
-    let output = output(&connection, process);
+    let output = output_settings(&connection, process);
     let report = match &args.group {
         None => check_locally(&files)?,
         Some(group) => {
             let client = Client::new(connect::find(connection, process)?)?;
-            let runtime = runtime()?;
+            let runtime = build_runtime()?;
             let report = runtime.block_on(check_on_node(&client, group, &files));
             runtime.shutdown_background();
             report?
         }
     };
-    show(&report, &files, output)?;
+    print_report(&report, &files, output)?;
     let findings = items(&report, "findings").iter();
     let errors = findings
         .filter(|finding| finding["severity"] == "error")
@@ -129,14 +129,14 @@ const DETAILS: Renderers = Renderers {
     },
 };
 
-fn show(report: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
+fn print_report(report: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
     if output.is_human_readable() {
-        return print(&text(report, files));
+        return print(&report_text(report, files));
     }
     output.show(report, DETAILS, 0)
 }
 
-fn text(report: &Value, files: &[InputFile]) -> String {
+fn report_text(report: &Value, files: &[InputFile]) -> String {
     let findings = items(report, "findings").iter();
     let mut text: String = findings
         .map(|finding| finding_text(finding, files))
@@ -156,7 +156,7 @@ fn text(report: &Value, files: &[InputFile]) -> String {
         ));
     }
     let pipelines = items(report, "pipelines").iter();
-    text.extend(pipelines.map(pipeline));
+    text.extend(pipelines.map(pipeline_text));
     if text.is_empty() {
         return "no problems found\n".to_owned();
     }
@@ -182,18 +182,18 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
         return format!("{head}\n");
     };
     let margin = " ".repeat(line.to_string().len());
-    let from = usize::try_from(column).unwrap_or(1).max(1) - 1;
+    let caret_start = usize::try_from(column).unwrap_or(1).max(1) - 1;
     let width = source.chars().count();
     let is_one_line = number(finding, "/end_line") == line;
-    let to = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
-    let to = if is_one_line {
-        to.saturating_sub(1)
+    let caret_end = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
+    let caret_end = if is_one_line {
+        caret_end.saturating_sub(1)
     } else {
         width
     };
-    let caret_count = to.min(width).saturating_sub(from).max(1);
+    let caret_count = caret_end.min(width).saturating_sub(caret_start).max(1);
     // Keep tabs, so that the carets line up with the text.
-    let padding = source.chars().take(from);
+    let padding = source.chars().take(caret_start);
     let padding: String = padding
         .map(|c| if c == '\t' { '\t' } else { ' ' })
         .collect();
@@ -205,7 +205,8 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
     )
 }
 
-fn pipeline(pipeline: &Value) -> String {
+/// Formats a pipeline as a tree of its receivers, processors and exporters.
+fn pipeline_text(pipeline: &Value) -> String {
     let parts = ["receivers", "processors", "exporters"].map(|part| {
         let names = items(pipeline, part).iter();
         let names: Vec<String> = names.filter_map(|name| text_at(name, "")).collect();
@@ -216,8 +217,8 @@ fn pipeline(pipeline: &Value) -> String {
         .filter(|(_, names)| !names.is_empty())
         .collect();
     let mut text = format!("{}\n", cell(pipeline, "/name"));
-    for (at, (part, names)) in parts.iter().enumerate() {
-        let branch = if at + 1 == parts.len() {
+    for (index, (part, names)) in parts.iter().enumerate() {
+        let branch = if index + 1 == parts.len() {
             "└─"
         } else {
             "├─"
@@ -237,8 +238,8 @@ mod tests {
             name: String::new(),
             text: source.to_owned(),
         }];
-        text(
-            &check_locally(&files).expect("the file is within the size limit"),
+        report_text(
+            &check_locally(&files).expect("the file should be within the size limit"),
             &files,
         )
     }
@@ -273,7 +274,7 @@ logs
     fn agents_that_lack_a_component_are_an_error() {
         let missing = json!({"agents": 2, "kind": "exporter", "type": "kafka", "examples": ["u1"]});
         let report = json!({"missing_components": [missing]});
-        let text = text(&report, &[]);
+        let text = report_text(&report, &[]);
         assert_eq!(
             text,
             "error: 2 agents lack the exporter kafka, such as u1\n\n"

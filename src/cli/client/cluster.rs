@@ -73,9 +73,9 @@ Examples:
     Recover(recover::RecoverArgs),
 }
 
-/// The view of a cluster.
+/// The renderers of `ampora cluster status`.
 pub(super) const VIEW: Renderers = Renderers {
-    text,
+    text: status_text,
     names: |response| {
         items(response, "nodes")
             .iter()
@@ -90,7 +90,7 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             let fetch = async || context.client.get(Call::get(&["cluster"])).await;
             watch::show(context, args, VIEW, fetch).await
         }
-        ClusterCommand::JoinToken(args) => change::join_token(context, &args).await,
+        ClusterCommand::JoinToken(args) => change::create_join_token(context, &args).await,
         ClusterCommand::JoinTokens(limit) => {
             let call = Call::get(&["cluster", "join-tokens"]);
             let response = context.client.pages(call, "items", limit.limit).await?;
@@ -108,18 +108,20 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             let fetch = async || context.client.get(Call::get(&["cluster", "leases"])).await;
             watch::show(context, args, LEASES, fetch).await
         }
-        ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize(context, dry_run).await,
+        ClusterCommand::FinalizeUpgrade { dry_run } => {
+            change::finalize_upgrade(context, dry_run).await
+        }
         // Recovery needs no running node, so `client::run` handles it before it connects.
         ClusterCommand::Recover(_) => Ok(()),
     }
 }
 
 const JOIN_TOKENS: Renderers = Renderers {
-    text: join_tokens,
+    text: join_tokens_text,
     names: tokens::ids,
 };
 
-fn join_tokens(response: &Value, options: &RenderOptions) -> String {
+fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
     let head = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
     let rows = items(response, "items").iter().map(|token| {
         let nodes = items(token, "nodes").iter().map(Value::to_string);
@@ -142,14 +144,14 @@ fn join_tokens(response: &Value, options: &RenderOptions) -> String {
 }
 
 const LEASES: Renderers = Renderers {
-    text: leases,
+    text: leases_text,
     names: |response| {
         let items = items(response, "items").iter();
         items.map(|lease| cell(lease, "/name")).collect()
     },
 };
 
-fn leases(response: &Value, _: &RenderOptions) -> String {
+fn leases_text(response: &Value, _: &RenderOptions) -> String {
     let head = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
     let rows = items(response, "items").iter().map(|lease| {
         let remaining = text_at(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
@@ -164,28 +166,28 @@ fn leases(response: &Value, _: &RenderOptions) -> String {
     table(&head, rows.collect(), "no leases are held")
 }
 
-fn text(response: &Value, options: &RenderOptions) -> String {
+fn status_text(response: &Value, options: &RenderOptions) -> String {
     let head = card(&[
         ("cluster", cell(response, "/cluster_id")),
-        ("leader", leader(response)),
+        ("leader", leader_text(response)),
         ("quorum", cell(response, "/quorum")),
         ("term", cell(response, "/term")),
         ("applied", cell(response, "/applied_index")),
-        ("level", level(response)),
+        ("level", feature_level_text(response)),
         ("agents", cell(response, "/agents")),
     ]);
-    format!("{head}\n{}", nodes(response, options))
+    format!("{head}\n{}", nodes_table(response, options))
 }
 
-/// Formats the feature level, with a hint if an upgrade can be finalized.
-fn level(response: &Value) -> String {
+/// Formats the cluster's feature level, with a hint to finalize the upgrade if every node supports a higher level.
+fn feature_level_text(response: &Value) -> String {
     let current = cell(response, "/feature_level");
     let members = items(response, "nodes").iter();
-    let lowest = members
+    let supported_by_all = members
         .filter_map(|node| node.get("feature_level")?.as_u64())
         .min();
-    let can_finalize = response.get("feature_level").and_then(Value::as_u64) < lowest;
-    match lowest.filter(|_| can_finalize) {
+    let can_finalize = response.get("feature_level").and_then(Value::as_u64) < supported_by_all;
+    match supported_by_all.filter(|_| can_finalize) {
         Some(level) => {
             format!("{current}; every node supports {level}: `ampora cluster finalize-upgrade`")
         }
@@ -193,8 +195,8 @@ fn level(response: &Value) -> String {
     }
 }
 
-/// Formats the leader, or the reason why there is none. A leader without a quorum does not count.
-pub(super) fn leader(response: &Value) -> String {
+/// Formats the leader, or the reason why there is none. A leader that has lost its quorum is treated as absent.
+pub(super) fn leader_text(response: &Value) -> String {
     let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
     if let Some(id) = text_at(response, "/leader_id").filter(|_| has_quorum) {
         return format!("node {id}");
@@ -219,12 +221,12 @@ pub(super) fn is_live(node: &Value) -> bool {
     node["live"] == Value::Bool(true)
 }
 
-fn nodes(response: &Value, options: &RenderOptions) -> String {
+fn nodes_table(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
     if options.is_wide {
         head.extend(["OPAMP", "ADMIN", "PEER"]);
     }
-    // A leader without a quorum does not count.
+    // A leader that has lost its quorum is not marked as the leader.
     let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
     let leader = response.get("leader_id").filter(|_| has_quorum);
     let rows = items(response, "nodes").iter().map(|node| {
@@ -258,43 +260,43 @@ mod tests {
     fn unfinalized_upgrade_gets_a_hint() {
         let mut response =
             json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
-        let text = level(&response);
+        let text = feature_level_text(&response);
         assert_eq!(
             text,
             "1; every node supports 2: `ampora cluster finalize-upgrade`"
         );
         response["feature_level"] = json!(2);
-        assert_eq!(level(&response), "2");
-        assert_eq!(level(&json!({})), "-");
+        assert_eq!(feature_level_text(&response), "2");
+        assert_eq!(feature_level_text(&json!({})), "-");
     }
 
     #[test]
-    fn leader_is_marked_and_its_absence_explained() {
+    fn status_marks_the_leader_or_explains_why_there_is_none() {
         let mut response = json!({
             "cluster_id": "c", "leader_id": 1, "term": 2, "applied_index": 9, "agents": 3,
             "nodes": [{"id": 1, "name": "a", "role": "voter", "live": true, "version": "0.1.0", "sessions": 3,
                 "lag": 0, "opamp_address": "o", "admin_address": "m", "peer_address": null}],
         });
         let options = |is_wide| RenderOptions { is_wide, now_ms: 0 };
-        let narrow = text(&response, &options(false));
+        let narrow = status_text(&response, &options(false));
         assert!(narrow.contains("leader   node 1\n"), "{narrow}");
         assert!(
             narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"),
             "{narrow}"
         );
-        assert!(text(&response, &options(true)).contains("0    o      m      -\n"));
+        assert!(status_text(&response, &options(true)).contains("0    o      m      -\n"));
         response["quorum"] = Value::Bool(false);
         response["nodes"] = json!([
             {"id": 1, "role": "voter", "live": true}, {"id": 2, "role": "voter", "live": false},
             {"id": 3, "role": "voter", "live": false}, {"id": 4, "role": "learner", "live": true},
         ]);
         assert_eq!(
-            leader(&response),
+            leader_text(&response),
             "none: 1 of 3 voters answers, changes need 2"
         );
         response["nodes"][1]["live"] = json!(true);
         response["leader_id"] = Value::Null;
-        let leaderless = text(&response, &options(false));
+        let leaderless = status_text(&response, &options(false));
         assert!(leaderless.contains("leader   none: "), "{leaderless}");
         assert!(!leaderless.contains("voter, leader"), "{leaderless}");
     }

@@ -173,7 +173,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
         ConfigsCommand::Delete { name } => {
             let call = Call::new(Method::DELETE, &["configurations", &name]);
             context.client.call(call).await?;
-            // The response has no body, so JSON and YAML print nothing.
+            // The response has no body, so there is nothing to print as JSON or YAML.
             if matches!(context.output.format, Format::Json | Format::Yaml) {
                 return Ok(());
             }
@@ -231,7 +231,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             cell(item, "/name"),
             cell(item, "/newest"),
             cell(item, "/versions_count"),
-            hash(item, options),
+            hash_cell(item, options),
             age(item, "/updated_at", options.now_ms),
             cell(item, "/updated_by"),
         ]
@@ -248,7 +248,7 @@ fn versions_text(response: &Value, options: &RenderOptions) -> String {
             .sum();
         vec![
             version(item, ""),
-            hash(item, options),
+            hash_cell(item, options),
             size.to_string(),
             age(item, "/created_at", options.now_ms),
             cell(item, "/created_by"),
@@ -259,7 +259,7 @@ fn versions_text(response: &Value, options: &RenderOptions) -> String {
     table(&head, rows.collect(), "there are no versions")
 }
 
-fn hash(item: &Value, options: &RenderOptions) -> String {
+fn hash_cell(item: &Value, options: &RenderOptions) -> String {
     if options.is_wide {
         cell(item, "/hash")
     } else {
@@ -273,9 +273,9 @@ fn put_text(response: &Value, is_created: bool) -> String {
         _ if !is_created => {
             format!("{version} is the newest version and has these bytes already, hash {hash}")
         }
-        Some(earlier) => {
+        Some(earlier_version) => {
             let name = cell(response, "/name");
-            format!("{version} created, hash {hash}: the same bytes as {name}@{earlier}")
+            format!("{version} created, hash {hash}: the same bytes as {name}@{earlier_version}")
         }
         None => format!("{version} created, hash {hash}"),
     };
@@ -306,8 +306,8 @@ pub(super) fn files_text(response: &Value) -> String {
     let files = items(response, "files").iter().map(|file| {
         let name =
             text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
-        let media =
-            text_at(file, "/content_type").map_or(String::new(), |media| format!(", {media}"));
+        let content_type = text_at(file, "/content_type")
+            .map_or(String::new(), |content_type| format!(", {content_type}"));
         let bytes = file_bytes(file);
         let mut body = match std::str::from_utf8(&bytes) {
             Ok(text) => escape_lines(text),
@@ -319,7 +319,7 @@ pub(super) fn files_text(response: &Value) -> String {
         if !body.is_empty() && !body.ends_with('\n') {
             body.push('\n');
         }
-        format!("\n# {name}{media}\n{body}")
+        format!("\n# {name}{content_type}\n{body}")
     });
     files.collect()
 }
@@ -333,7 +333,7 @@ mod tests {
         now_ms: 60_000,
     };
 
-    fn edge(files: &Value) -> Value {
+    fn version_json(files: &Value) -> Value {
         json!({
             "name": "edge", "version": 3, "hash": "0123456789abcdef", "files": files, "comment": "",
             "created_at": "1970-01-01T00:00:00.000Z", "created_by": "admin",
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn put_reports_whether_the_version_is_new() {
-        let response = edge(&json!([]));
+        let response = version_json(&json!([]));
         let next = "\nassign it with: ampora groups put GROUP --config edge@3\n";
         assert_eq!(
             put_text(&response, true),
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn version_details_are_followed_by_the_files() {
-        let response = edge(&json!([
+        let response = version_json(&json!([
             {"name": "", "content_type": "text/yaml", "size": 5, "body": "a: 1"},
             {"name": "b.bin", "content_type": "", "size": 2, "body_base64": "//4="},
         ]));
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     fn versions_are_listed_with_their_size_and_comment() {
-        let mut item = edge(&json!([{"name": "", "size": 7}, {"name": "b", "size": 5}]));
+        let mut item = version_json(&json!([{"name": "", "size": 7}, {"name": "b", "size": 5}]));
         item["comment"] = json!("first");
         let text = versions_text(&json!({"versions": [item]}), &OPTIONS);
         assert_eq!(

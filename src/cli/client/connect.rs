@@ -32,7 +32,7 @@ pub(super) struct ClientSettings {
     pub(super) identity: Option<PathBuf>,
 }
 
-/// The token of a command, or why there is none.
+/// The result of looking for an API token.
 #[derive(Debug, Clone)]
 pub(super) enum TokenLookup {
     /// A token was found.
@@ -66,15 +66,15 @@ pub(super) fn find(
         (None, None) => None,
     };
     let token = match (connection.client.token, env_var("AMPORA_TOKEN")) {
-        (Some(text), _) => Some(token(&text, "--token")?),
-        (None, Some(text)) => Some(token(&text, "AMPORA_TOKEN")?),
+        (Some(text), _) => Some(parse_token(&text, "--token")?),
+        (None, Some(text)) => Some(parse_token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
     let file =
         |explicit: Option<PathBuf>, name| explicit.or_else(|| env_var(name).map(PathBuf::from));
     let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
     let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
-    // Without a CA file, a local https URL may need the certificate of the local node.
+    // An https URL on this machine may need the local node's certificate, unless a CA file is given.
     let is_trust_known = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trust_known(url)
@@ -93,7 +93,7 @@ pub(super) fn find(
     } else {
         let is_explicit = connection.source.data_dir.is_some();
         let mut config = config::load(&sources(connection.source, process))?.config;
-        config.node.data_dir = data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
+        config.node.data_dir = choose_data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
         if explicit_url.is_none() {
             ensure_running(&config.node.data_dir, is_explicit)?;
         }
@@ -138,9 +138,9 @@ fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns the configured data directory, or that of the system service if the default one does not
-/// exist.
-fn data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
+/// Returns the configured data directory. If that is the default and does not exist, falls back to `system_dir`,
+/// provided that it exists.
+fn choose_data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
     let exists = |path: &Path| path.try_exists().unwrap_or(true);
     let is_default = configured == Config::default().node.data_dir;
     if is_default && !exists(&configured) && exists(system_dir) {
@@ -149,7 +149,8 @@ fn data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
     configured
 }
 
-/// Fails if no node is using the directory, because a different node might answer at its address.
+/// Fails if no node is using the directory. Otherwise the command might reach a different node that now listens on the
+/// same address.
 fn ensure_running(data_dir: &Path, is_explicit: bool) -> Result<(), ClientError> {
     match store::is_in_use(data_dir) {
         Some(false) => Err(ClientError::NotRunning(data_dir.to_owned())),
@@ -169,14 +170,15 @@ fn is_remote(url: &Url) -> bool {
 
 /// Parses and validates the URL of a node.
 fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
-    let refuse = |why: &str| ClientError::Usage(format!("{from}: {why}, found `{text}`"));
+    let usage_error =
+        |reason: &str| ClientError::Usage(format!("{from}: {reason}, found `{text}`"));
     let expected = "expected an address such as http://127.0.0.1:4321";
-    let url = Url::parse(text).map_err(|_| refuse(expected))?;
+    let url = Url::parse(text).map_err(|_| usage_error(expected))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(refuse(expected));
+        return Err(usage_error(expected));
     }
     if url.host_str().is_none_or(str::is_empty) {
-        return Err(refuse(expected));
+        return Err(usage_error(expected));
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(ClientError::Usage(format!(
@@ -184,13 +186,13 @@ fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
         )));
     }
     if url.query().is_some() || url.fragment().is_some() {
-        return Err(refuse("the address must not contain `?` or `#`"));
+        return Err(usage_error("the address must not contain `?` or `#`"));
     }
     Ok(url)
 }
 
 /// Validates that a token can be sent in a header.
-fn token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
+fn parse_token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid {
         return Err(ClientError::Usage(format!(
@@ -221,12 +223,12 @@ fn read_token_file(path: Option<&Path>) -> TokenLookup {
         Ok(text.trim_end().to_owned())
     };
     let from = path.display().to_string();
-    match read()
-        .and_then(|text| token(&text, &from).map_err(|_| "it does not hold a token".to_owned()))
-    {
+    match read().and_then(|text| {
+        parse_token(&text, &from).map_err(|_| "it does not hold a token".to_owned())
+    }) {
         Ok(token) => token,
-        Err(why) => {
-            searched.push(format!("{from}: {why}"));
+        Err(reason) => {
+            searched.push(format!("{from}: {reason}"));
             TokenLookup::Missing { searched }
         }
     }

@@ -8,7 +8,7 @@ use http::Method;
 
 use super::CommandContext;
 use super::http::Call;
-use super::output::{Renderers, note};
+use super::output::{Renderers, print_note};
 use super::text::cell;
 use crate::cli::{CliError, args::ConnectionArgs};
 
@@ -39,18 +39,18 @@ pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), 
     let link = context.client.call(call).await?.body;
     context.show(&link, LINK)?;
     if context.output.is_human_readable() {
-        note("This link signs one browser in, within a minute.");
+        print_note("This link signs one browser in, within a minute.");
         if context.output.is_terminal && !args.no_open {
-            open(&cell(&link, "/url"));
+            open_in_browser(&cell(&link, "/url"));
         }
     }
     Ok(())
 }
 
 /// Starts the default browser, if there is one. Only HTTP(S) URLs are opened, because the node supplies the URL.
-fn open(url: &str) {
+fn open_in_browser(url: &str) {
     if url.starts_with("http://") || url.starts_with("https://") {
-        // In a process group of its own, the browser survives Ctrl-C.
+        // The browser gets its own process group, so that Ctrl-C does not end it.
         let started = Command::new("xdg-open")
             .arg(url)
             .process_group(0)

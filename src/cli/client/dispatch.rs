@@ -1,4 +1,6 @@
-//! `ampora dispatch`: shows and cancels dispatches and their deliveries.
+//! `ampora dispatch`: shows and cancels dispatches.
+//!
+//! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
 
 use clap::Subcommand;
 use http::Method;
@@ -56,7 +58,7 @@ const LIST: Renderers = Renderers {
     },
 };
 
-/// The view of one dispatch.
+/// The renderers for a single dispatch.
 pub(super) const DETAILS: Renderers = Renderers {
     text: details_text,
     names: |response| vec![cell(response, "/id")],
@@ -64,7 +66,7 @@ pub(super) const DETAILS: Renderers = Renderers {
 
 /// The number of deliveries in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Counts {
+pub(super) struct DeliveryCounts {
     pub(super) queued: u64,
     pub(super) sent: u64,
     pub(super) succeeded: u64,
@@ -73,9 +75,9 @@ pub(super) struct Counts {
     cancelled: u64,
 }
 
-impl Counts {
+impl DeliveryCounts {
     /// Reads the counts from a dispatch in a REST response.
-    pub(super) fn of(dispatch: &Value) -> Self {
+    pub(super) fn from_dispatch(dispatch: &Value) -> Self {
         let count = |state: &str| number(dispatch, &format!("/counts/{state}"));
         Self {
             queued: count("queued"),
@@ -166,10 +168,10 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
     let rows = items(response, "items").iter().map(|item| {
         let mut row = vec![
             cell(item, "/id"),
-            action(item),
-            target(item),
+            action_text(item),
+            target_text(item),
             cell(item, "/state"),
-            outcome(item),
+            deliveries_text(item),
             age(item, "/created_at", options.now_ms),
         ];
         if options.is_wide {
@@ -191,10 +193,10 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
 fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("dispatch", cell(dispatch, "/id")),
-        ("action", action(dispatch)),
-        ("target", target(dispatch)),
+        ("action", action_text(dispatch)),
+        ("target", target_text(dispatch)),
         ("state", cell(dispatch, "/state")),
-        ("deliveries", outcome(dispatch)),
+        ("deliveries", deliveries_text(dispatch)),
         (
             "created",
             format!(
@@ -204,7 +206,7 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
             ),
         ),
     ];
-    lines.extend(skipped(dispatch).map(|text| ("skipped", text)));
+    lines.extend(skipped_text(dispatch).map(|text| ("skipped", text)));
     lines.extend(text_at(dispatch, "/progress/batch").map(|batch| ("batch", batch)));
     lines.extend(stop_reason(dispatch).map(|text| ("stopped", text)));
     lines.push(match text_at(dispatch, "/finished_at") {
@@ -233,13 +235,13 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
 }
 
 /// Returns the name of a dispatch's action.
-fn action(dispatch: &Value) -> String {
+fn action_text(dispatch: &Value) -> String {
     let names = dispatch.get("action").and_then(Value::as_object);
     let name = names.and_then(|action| action.keys().next());
     name.map_or_else(|| "-".to_owned(), |name| name.replace('_', " "))
 }
 
-fn target(dispatch: &Value) -> String {
+fn target_text(dispatch: &Value) -> String {
     let mut pointers = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
     let agents = |count| counted(count, "agent", "agents");
     match (
@@ -253,7 +255,7 @@ fn target(dispatch: &Value) -> String {
 }
 
 /// Describes the agents that a dispatch or its dry run skips; `None` if there are none.
-pub(super) fn skipped(response: &Value) -> Option<String> {
+pub(super) fn skipped_text(response: &Value) -> Option<String> {
     let parts = items(response, "skipped").iter().map(|skipped| {
         let count = number(skipped, "/count");
         match cell(skipped, "/reason").as_str() {
@@ -283,12 +285,13 @@ pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
     })
 }
 
-fn outcome(dispatch: &Value) -> String {
-    let counts = Counts::of(dispatch);
+/// Summarizes the deliveries. While the node is still creating them, only their number so far is shown.
+fn deliveries_text(dispatch: &Value) -> String {
+    let counts = DeliveryCounts::from_dispatch(dispatch);
     if dispatch.get("expanding").and_then(Value::as_bool) == Some(true) {
         return format!("{} so far", counts.total());
     }
-    if counts.total() == 0 && skipped(dispatch).is_some() {
+    if counts.total() == 0 && skipped_text(dispatch).is_some() {
         return "none".to_owned();
     }
     counts.summary()
@@ -305,7 +308,7 @@ mod tests {
         now_ms: 60_000,
     };
 
-    fn restart() -> Value {
+    fn restart_dispatch() -> Value {
         json!({
             "id": "7", "state": "done", "action": {"restart": {}}, "target": {"selector": "env=prod"},
             "expanding": false,
@@ -324,7 +327,7 @@ mod tests {
     #[test]
     fn details_precede_the_deliveries() {
         assert_eq!(
-            details_text(&restart(), &OPTIONS),
+            details_text(&restart_dispatch(), &OPTIONS),
             "dispatch    7\n\
              action      restart\n\
              target      env=prod\n\
@@ -340,12 +343,12 @@ mod tests {
     }
 
     #[test]
-    fn list_names_action_target_and_counts() {
-        let mut growing = restart();
-        growing["expanding"] = json!(true);
-        growing["action"] = json!({"push_config": {}});
-        growing["target"] = json!({"agent": "u1"});
-        let text = list_text(&json!({"items": [growing, restart()]}), &OPTIONS);
+    fn list_shows_action_target_and_counts() {
+        let mut expanding = restart_dispatch();
+        expanding["expanding"] = json!(true);
+        expanding["action"] = json!({"push_config": {}});
+        expanding["target"] = json!({"agent": "u1"});
+        let text = list_text(&json!({"items": [expanding, restart_dispatch()]}), &OPTIONS);
         assert_eq!(
             text,
             "ID  ACTION       TARGET    STATE  DELIVERIES             CREATED\n\
@@ -356,7 +359,7 @@ mod tests {
 
     #[test]
     fn empty_dispatch_reports_that_no_agent_matched() {
-        assert_eq!(Counts::default().summary(), "no agent matched");
-        assert!(is_done(&restart()) && !is_done(&json!({"state": "active"})));
+        assert_eq!(DeliveryCounts::default().summary(), "no agent matched");
+        assert!(is_done(&restart_dispatch()) && !is_done(&json!({"state": "active"})));
     }
 }

@@ -1,4 +1,4 @@
-//! `ampora enrollment`: manages enrollment tokens.
+//! `ampora enrollment`: manages enrollment tokens, with which agents authenticate when they connect.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::naming::find;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, escape, items, number, table, text_at};
 use super::times::seconds;
-use super::tokens::{ids, revoke, secret};
+use super::tokens::{ids, revoke, secret_lines};
 use crate::cli::CliError;
 
 /// The subcommands of `ampora enrollment`.
@@ -59,6 +59,7 @@ pub struct CreateArgs {
     labels: Vec<(String, String)>,
 }
 
+/// Parses a `KEY=VALUE` argument.
 pub(super) fn label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -76,10 +77,10 @@ const CREATED: Renderers = Renderers {
         let mut lines = vec![
             ("id", cell(response, "/id")),
             ("name", cell(response, "/name")),
-            ("uses", uses(response)),
-            ("labels", labels(response)),
+            ("uses", uses_text(response)),
+            ("labels", labels_text(response)),
         ];
-        lines.extend(secret(response));
+        lines.extend(secret_lines(response));
         card(&lines)
     },
     names: |response| vec![cell(response, "/id")],
@@ -111,7 +112,7 @@ pub(super) async fn run(
             let call = Call::get(&["enrollment-tokens"]);
             let list = context.client.pages(call, "items", None).await?;
             let listed_token = find("enrollment token", &which, items(&list, "items"))?;
-            // Let the node report an unknown token.
+            // If the token is not listed, send the request anyway, so that the node reports the error.
             let unlisted_token = json!({"id": which});
             let token = listed_token.unwrap_or(&unlisted_token);
             if !yes {
@@ -135,8 +136,8 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             cell(item, "/id"),
             cell(item, "/name"),
             cell(item, "/state"),
-            uses(item),
-            labels(item),
+            uses_text(item),
+            labels_text(item),
             age(item, "/created_at", options.now_ms),
             text_at(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
         ];
@@ -150,7 +151,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
 }
 
 /// Formats the uses as `3 of 200`, or `3` if they are unlimited.
-fn uses(token: &Value) -> String {
+fn uses_text(token: &Value) -> String {
     let used = cell(token, "/used");
     match text_at(token, "/uses") {
         Some(uses) => format!("{used} of {uses}"),
@@ -158,7 +159,7 @@ fn uses(token: &Value) -> String {
     }
 }
 
-fn labels(token: &Value) -> String {
+fn labels_text(token: &Value) -> String {
     let labels = token.get("labels").and_then(Value::as_object);
     let labels = labels.into_iter().flatten();
     let texts: Vec<String> = labels
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn label_has_a_key() {
+    fn label_requires_a_key() {
         assert_eq!(label("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
         assert!(label("a").is_err() && label("=a").is_err());
     }

@@ -49,7 +49,7 @@ pub enum ClientError {
          hint: is a node running there? start one with `ampora serve`, or name another with --url or AMPORA_URL"
     )]
     Unreachable {
-        /// The base address.
+        /// The base URL of the node.
         url: String,
         /// The cause.
         reason: String,
@@ -67,7 +67,7 @@ pub enum ClientError {
          hint: pass its CA with --ca-file or AMPORA_CA_FILE"
     )]
     Untrusted {
-        /// The base address.
+        /// The base URL of the node.
         url: String,
         /// The cause.
         reason: String,
@@ -78,7 +78,7 @@ pub enum ClientError {
     /// The connection broke or the request timed out.
     #[error("no answer from {url}: {reason}{}", no_response_hint(*.is_change))]
     NoResponse {
-        /// The base address.
+        /// The base URL of the node.
         url: String,
         /// The cause.
         reason: String,
@@ -106,7 +106,7 @@ pub enum ClientError {
         searched.join("\n  "), token_hint(searched)
     )]
     NoToken {
-        /// The base address.
+        /// The base URL of the node.
         url: String,
         /// One message for each source that was tried.
         searched: Vec<String>,
@@ -144,7 +144,10 @@ pub enum ClientError {
 
 /// Returns the hint for a missing token.
 fn token_hint(searched: &[String]) -> &'static str {
-    if searched.iter().any(|place| place.ends_with(DENIED)) {
+    if searched
+        .iter()
+        .any(|message| message.ends_with(PERMISSION_DENIED_SUFFIX))
+    {
         "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
     } else {
         "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token or \
@@ -153,7 +156,7 @@ fn token_hint(searched: &[String]) -> &'static str {
 }
 
 /// The end of the error message for a file that the user may not read.
-const DENIED: &str = "Permission denied (os error 13)";
+const PERMISSION_DENIED_SUFFIX: &str = "Permission denied (os error 13)";
 
 fn no_response_hint(is_change: bool) -> &'static str {
     if is_change {

@@ -1,4 +1,4 @@
-//! `ampora groups`: manages groups and their assigned configurations.
+//! `ampora groups`: manages groups (the agents that match a selector) and their assigned configurations.
 
 use std::path::PathBuf;
 
@@ -77,7 +77,7 @@ pub(super) struct FileArgs {
     pub(super) config: Option<PathBuf>,
 }
 
-/// Rejects `NAME@VERSION`, which the same option takes in `groups put`.
+/// Parses `--config` as a path. Rejects `NAME@VERSION`, which is valid for `--config` only in other subcommands.
 fn node_config_file(text: &str) -> Result<PathBuf, String> {
     if version_name(text).is_ok_and(|named| named.version.is_some()) {
         return Err(format!(
@@ -217,7 +217,7 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let mut body = request_body(&args)?;
     let before = context.client.get(Call::get(&["groups", &args.name]));
-    // This fails for a new group.
+    // The request fails for a new group, which has no previous state.
     let before = before.await.ok();
     let revision = args.variables.merge_into(&mut body, before.as_ref());
     let call = Call::new(Method::PUT, &["groups", &args.name])
@@ -310,8 +310,8 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             cell(group, "/name"),
             cell(group, "/priority"),
             cell(group, "/selector"),
-            assigned(group),
-            connected(group),
+            assigned_text(group),
+            connected_text(group),
             cell(group, "/confirmed"),
             cell(group, "/affected"),
             cell(group, "/failed"),
@@ -337,9 +337,9 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
         ("group", cell(group, "/name")),
         ("selector", cell(group, "/selector")),
         ("priority", cell(group, "/priority")),
-        ("configuration", assigned(group)),
+        ("configuration", assigned_text(group)),
         ("pace", cell(group, "/pace")),
-        ("agents", progress(group)),
+        ("agents", progress_text(group)),
         (
             "changed",
             format!(
@@ -370,8 +370,8 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
     card(&lines) + &warnings_text(group)
 }
 
-/// Formats the settled version, and the version that is rolling out or quarantined.
-fn assigned(group: &Value) -> String {
+/// Formats the settled (fully rolled out) version, and any version that is rolling out or quarantined.
+fn assigned_text(group: &Value) -> String {
     if group.get("configuration").is_none_or(Value::is_null) {
         return "nothing is assigned".to_owned();
     }
@@ -402,7 +402,7 @@ fn is_quarantined(group: &Value) -> bool {
 }
 
 /// Formats the numbers of connected and offline members.
-fn connected(group: &Value) -> String {
+fn connected_text(group: &Value) -> String {
     let disconnected = number(group, "/disconnected");
     let connected = number(group, "/matched").saturating_sub(disconnected);
     match disconnected {
@@ -411,7 +411,7 @@ fn connected(group: &Value) -> String {
     }
 }
 
-/// Returns a hint for a failing rollout. Small groups never reach the quarantine threshold.
+/// Returns a hint for a failing rollout, even without a quarantine, whose threshold small groups never reach.
 fn recovery_hint(group: &Value) -> Option<String> {
     let name = cell(group, "/name");
     let can_revert = ["/next/version", "/previous/version"]
@@ -432,7 +432,7 @@ fn recovery_hint(group: &Value) -> Option<String> {
 }
 
 /// Formats the rollout progress of the members.
-fn progress(group: &Value) -> String {
+fn progress_text(group: &Value) -> String {
     let mut text = format!(
         "{}, {} confirmed, {} to change",
         counted(
@@ -466,18 +466,18 @@ fn put_text(group: &Value, verb: &str) -> String {
          agents         {}\n{}{}{}",
         cell(group, "/name"),
         cell(group, "/selector"),
-        assigned(group),
-        progress(group),
+        assigned_text(group),
+        progress_text(group),
         text_at(group, "/rollout").map_or_else(String::new, |id| format!(
             "follow it with: ampora rollouts show {id} --watch\n"
         )),
-        hint(group),
+        empty_group_hint(group),
         warnings_text(group)
     )
 }
 
 /// Formats the hint that explains why a group has no agents.
-fn hint(response: &Value) -> String {
+fn empty_group_hint(response: &Value) -> String {
     empty::reason(response).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
 }
 

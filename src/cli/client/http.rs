@@ -18,12 +18,13 @@ use crate::entropy;
 use crate::net::trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Covers the 10 s that a node waits for a commit, plus a large upload on a slow link.
+/// The time limit of a request. It allows for the 10 s that a node waits for a commit, plus a large upload on a slow
+/// link.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Total time limit of a download. A stalled download fails after [`CALL_TIMEOUT`].
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Maximum response size. A page of 1000 agents takes 8 MiB, and a 10 MiB report may triple as
-/// A JSON document.
+/// Maximum response size. A page of 1000 agents takes 8 MiB, and an agent's report of 10 MiB may be three times as
+/// large in JSON.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum number of retries of one call.
 const RETRIES_MAX: u32 = 2;
@@ -75,7 +76,8 @@ impl<'a> Call<'a> {
         self
     }
 
-    /// Makes the request fail unless the resource has this revision; 0 means that it does not exist.
+    /// Makes the request fail unless the resource has this revision; revision 0 requires that the resource does not
+    /// exist.
     pub(super) fn at_revision(self, revision: Option<u64>) -> Self {
         Self { revision, ..self }
     }
@@ -105,16 +107,16 @@ struct Attempt {
 #[derive(Debug)]
 pub(super) struct Client {
     http: reqwest::Client,
-    connection: ClientSettings,
+    settings: ClientSettings,
     /// The region to which all calls are directed, if any.
     pub(super) region: Option<String>,
 }
 
 impl Client {
     /// Creates a client without connecting.
-    pub(super) fn new(connection: ClientSettings) -> Result<Self, ClientError> {
+    pub(super) fn new(settings: ClientSettings) -> Result<Self, ClientError> {
         let mut headers = HeaderMap::new();
-        if let TokenLookup::Found { text, .. } = &connection.token {
+        if let TokenLookup::Found { text, .. } = &settings.token {
             let value = HeaderValue::from_str(&format!("Bearer {}", text.expose()));
             let mut value =
                 value.map_err(|_| ClientError::Usage("the token cannot be sent".to_owned()))?;
@@ -124,10 +126,9 @@ impl Client {
         // Redirects and proxies from the environment are disabled, because they would leak the
         // token.
         let mut http = reqwest::Client::builder();
-        if connection.url.scheme() == "https" {
-            let settings =
-                trust::client_settings(&connection.trust, connection.identity.as_deref())?;
-            http = http.tls_backend_preconfigured(settings);
+        if settings.url.scheme() == "https" {
+            let tls = trust::client_settings(&settings.trust, settings.identity.as_deref())?;
+            http = http.tls_backend_preconfigured(tls);
         }
         let http = http
             .default_headers(headers)
@@ -137,34 +138,34 @@ impl Client {
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(CALL_TIMEOUT)
             .build()
-            .map_err(|error| unreachable(&connection.url, &error))?;
+            .map_err(|error| connect_error(&settings.url, &error))?;
         Ok(Self {
             http,
-            connection,
+            settings,
             region: None,
         })
     }
 
     /// Returns the base URL, without a trailing slash.
     pub(super) fn base(&self) -> &str {
-        self.connection.url.as_str().trim_end_matches('/')
+        self.settings.url.as_str().trim_end_matches('/')
     }
 
     /// Sends a request. A write uses the same idempotency key for all retries, so that it takes
     /// effect only once.
     pub(super) async fn call(&self, call: Call<'_>) -> Result<RestResponse, ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
-        let key = (call.method != Method::GET)
+        let idempotency_key = (call.method != Method::GET)
             .then(|| format!("cli-{}", hex::encode(entropy::bytes::<16>())));
         let mut retries = 0;
         loop {
-            let attempt = self.attempt(&call, &path, key.as_deref()).await;
-            let refused = match attempt.result {
+            let attempt = self.attempt(&call, &path, idempotency_key.as_deref()).await;
+            let problem = match attempt.result {
                 Err(ClientError::Refused(problem)) => problem,
                 result => return result,
             };
-            if retries == RETRIES_MAX || !refused.may_retry() {
-                return Err(ClientError::Refused(refused));
+            if retries == RETRIES_MAX || !problem.may_retry() {
+                return Err(ClientError::Refused(problem));
             }
             retries += 1;
             let wait = attempt.retry_after.unwrap_or(Duration::from_secs(1));
@@ -172,7 +173,7 @@ impl Client {
         }
     }
 
-    /// Sends a request and returns the response body.
+    /// Sends a request with any method and returns only the response body.
     pub(super) async fn get(&self, call: Call<'_>) -> Result<Value, ClientError> {
         Ok(self.call(call).await?.body)
     }
@@ -191,14 +192,20 @@ impl Client {
             .map(|body| RestResponse { status, body }))
     }
 
-    async fn attempt(&self, call: &Call<'_>, path: &[&str], key: Option<&str>) -> Attempt {
+    async fn attempt(
+        &self,
+        call: &Call<'_>,
+        path: &[&str],
+        idempotency_key: Option<&str>,
+    ) -> Attempt {
         let result = async {
-            let response = self.send(call, path, key).await?;
+            let response = self.send(call, path, idempotency_key).await?;
             let retry_after = retry_after(response.headers());
             let (status, url) = (response.status(), response.url().to_string());
-            let media = response.headers().get(header::CONTENT_TYPE);
-            let is_json = media.is_some_and(|media| media.as_bytes().ends_with(b"json"));
-            let body = self.read(response, key.is_some()).await?;
+            let content_type = response.headers().get(header::CONTENT_TYPE);
+            let is_json =
+                content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
+            let body = self.read(response, idempotency_key.is_some()).await?;
             Ok((
                 retry_after,
                 self.parse_response(status, url, is_json, &body),
@@ -228,8 +235,9 @@ impl Client {
         let mut response = self.execute(request, false).await?;
         let (status, url) = (response.status(), response.url().to_string());
         if !status.is_success() {
-            let media = response.headers().get(header::CONTENT_TYPE);
-            let is_json = media.is_some_and(|media| media.as_bytes().ends_with(b"json"));
+            let content_type = response.headers().get(header::CONTENT_TYPE);
+            let is_json =
+                content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
             let body = self.read(response, false).await?;
             self.parse_response(status, url, is_json, &body)?;
             return Ok(());
@@ -253,29 +261,32 @@ impl Client {
         &self,
         call: &Call<'_>,
         path: &[&str],
-        key: Option<&str>,
+        idempotency_key: Option<&str>,
     ) -> Result<reqwest::Response, ClientError> {
-        self.execute(self.request(call, path, key), key.is_some())
-            .await
+        self.execute(
+            self.request(call, path, idempotency_key),
+            idempotency_key.is_some(),
+        )
+        .await
     }
 
     fn request(
         &self,
         call: &Call<'_>,
         path: &[&str],
-        key: Option<&str>,
+        idempotency_key: Option<&str>,
     ) -> reqwest::RequestBuilder {
-        let mut request = self.http.request(call.method.clone(), self.address(path));
+        let mut request = self.http.request(call.method.clone(), self.url_for(path));
         if !call.query.is_empty() {
             request = request.query(&call.query);
         }
-        // A new rollout names its region in the body.
-        let names_region = call.method == Method::POST && call.path == ["rollouts"];
-        if let Some(region) = self.region.as_ref().filter(|_| !names_region) {
+        // The request that creates a rollout has its region in the body instead of the query.
+        let has_region_in_body = call.method == Method::POST && call.path == ["rollouts"];
+        if let Some(region) = self.region.as_ref().filter(|_| !has_region_in_body) {
             request = request.query(&[("region", region)]);
         }
-        if let Some(key) = key {
-            request = request.header(crate::api::idempotency::HEADER, key);
+        if let Some(idempotency_key) = idempotency_key {
+            request = request.header(crate::api::idempotency::HEADER, idempotency_key);
         }
         request = match call.revision {
             None => request,
@@ -298,7 +309,7 @@ impl Client {
     ) -> Result<reqwest::Response, ClientError> {
         request.send().await.map_err(|error| {
             if error.is_connect() {
-                unreachable(&self.connection.url, &error)
+                connect_error(&self.settings.url, &error)
             } else {
                 self.no_response(&error, is_change)
             }
@@ -357,7 +368,7 @@ impl Client {
         if problem.code.is_empty() {
             return Err(unexpected("it has no error code"));
         }
-        match &self.connection.token {
+        match &self.settings.token {
             TokenLookup::Missing { searched } if problem.code == "unauthenticated" => {
                 Err(ClientError::NoToken {
                     url: self.base().to_owned(),
@@ -372,8 +383,8 @@ impl Client {
         }
     }
 
-    fn address(&self, path: &[&str]) -> Url {
-        let mut url = self.connection.url.clone();
+    fn url_for(&self, path: &[&str]) -> Url {
+        let mut url = self.settings.url.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
@@ -403,7 +414,7 @@ fn explain_missing_tls(url: &str, reason: &str) -> String {
     reason.to_owned()
 }
 
-fn unreachable(url: &Url, error: &reqwest::Error) -> ClientError {
+fn connect_error(url: &Url, error: &reqwest::Error) -> ClientError {
     let url = url.as_str().trim_end_matches('/').to_owned();
     let reason = if error.is_timeout() {
         format!("no connection within {} s", CONNECT_TIMEOUT.as_secs())
@@ -420,8 +431,8 @@ fn unreachable(url: &Url, error: &reqwest::Error) -> ClientError {
 fn certificate_error(error: &reqwest::Error) -> Option<String> {
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(error) = cause {
-        if let Some(tls @ rustls::Error::InvalidCertificate(why)) = error.downcast_ref() {
-            return Some(if let rustls::CertificateError::Other(custom) = why {
+        if let Some(tls @ rustls::Error::InvalidCertificate(reason)) = error.downcast_ref() {
+            return Some(if let rustls::CertificateError::Other(custom) = reason {
                 custom.0.to_string()
             } else {
                 tls.to_string()
@@ -437,7 +448,7 @@ fn certificate_error(error: &reqwest::Error) -> Option<String> {
     None
 }
 
-/// Returns the root cause. The outer errors only say that the request failed.
+/// Returns the root cause. The outer errors only report that the request failed.
 fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {

@@ -1,4 +1,5 @@
-//! Instructions to agents: creates a dispatch and waits until all its deliveries have finished.
+//! Sends an instruction, such as a restart, to agents. The command creates a dispatch, which has one delivery per
+//! agent, and waits until all deliveries have finished.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::CommandContext;
 use super::bulk::{self, BulkArgs};
-use super::dispatch::{self, Counts};
+use super::dispatch::{self, DeliveryCounts};
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::naming::{AgentName, agent_name};
@@ -27,7 +28,7 @@ use crate::live::query::reserved_key;
 const EXPIRES_DEFAULT_S: u64 = 3600;
 /// Maximum value of `--expires-in`, in seconds.
 const EXPIRES_MAX_S: u64 = 604_800;
-/// Extra time to wait for a delivery sent just before it expires: 120 s for a restart, plus a
+/// Extra time to wait for a delivery that was sent just before it expired. A restart may take 120 s, and the rest is a
 /// margin.
 const OUTCOME_WAIT_S: u64 = 150;
 /// The polling interval starts short, because a dispatch may finish immediately.
@@ -50,7 +51,7 @@ pub struct InstructArgs {
     #[command(flatten)]
     bulk: BulkArgs,
     /// Expire deliveries not sent within this time, such as 10m; at most 7d [default: 1h]
-    #[arg(long, value_name = "DURATION", value_parser = expiry)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_expiry)]
     expires_in: Option<u64>,
     /// Do not wait for the result
     #[arg(long)]
@@ -75,16 +76,18 @@ struct TargetArgs {
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agents: Vec<AgentName>,
     /// All connected agents whose labels match, such as `env=prod`
-    #[arg(short = 'l', long, value_name = "SELECTOR", value_parser = label_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", value_parser = parse_label_selector)]
     selector: Option<String>,
     /// All connected agents that match a filter, such as `group=edge, state=unhealthy`
     #[arg(long, value_name = "FILTER")]
     filter: Option<String>,
 }
 
-/// Rejects a selector with a key that filters reserve, because the selector is sent as a filter and would match
-/// different agents. Syntax errors are left to the node.
-fn label_selector(text: &str) -> Result<String, String> {
+/// Rejects a selector with a key that has a special meaning in filters, such as `group`.
+///
+/// The selector is sent as a filter, so such a key would match other agents than the user intends. Syntax errors are
+/// left to the node.
+fn parse_label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
         Some(key) => Err(format!(
             "use --filter for `{key}`, or write `reported.{key}` or `server.{key}` for a label"
@@ -94,7 +97,7 @@ fn label_selector(text: &str) -> Result<String, String> {
 }
 
 /// Parses `--expires-in`, with the same limit as the REST API.
-fn expiry(text: &str) -> Result<u64, String> {
+fn parse_expiry(text: &str) -> Result<u64, String> {
     let seconds = seconds(text)?;
     let is_valid = seconds <= EXPIRES_MAX_S;
     is_valid
@@ -151,7 +154,7 @@ pub(super) async fn run(
     args: InstructArgs,
 ) -> Result<(), CliError> {
     let effect = action.effect();
-    let target = target(context, &args).await?;
+    let target = target_json(context, &args).await?;
     let mut body = json!({"action": action.to_json(), "target": target});
     if let RequestedAction::Restart { pace: Some(pace) } = action {
         body["pace"] = json!(pace);
@@ -194,7 +197,7 @@ pub(super) async fn run(
     let id = cell(&created, "/id");
     let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_WAIT_S;
     let done = tokio::select! {
-        done = follow(context, &id, created, Duration::from_secs(seconds)) => done?,
+        done = wait_until_done(context, &id, created, Duration::from_secs(seconds)) => done?,
         _ = interrupt.recv() => {
             return Err(interrupted(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
@@ -203,7 +206,7 @@ pub(super) async fn run(
     ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
-async fn target(context: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
+async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
     // Named agents and `--except` are mutually exclusive, so `uids` comes from only one list.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
@@ -239,14 +242,14 @@ fn dry_run_text(dry_run: &Value) -> String {
             "{disconnected} of them only after connecting again\n"
         ));
     }
-    if let Some(skipped) = dispatch::skipped(dry_run) {
+    if let Some(skipped) = dispatch::skipped_text(dry_run) {
         text.push_str(&format!("skipped: {skipped}\n"));
     }
     text
 }
 
 /// Polls a dispatch until it is done, and returns it with all its deliveries.
-async fn follow(
+async fn wait_until_done(
     context: &CommandContext,
     id: &str,
     created: Value,
@@ -276,7 +279,7 @@ async fn follow(
 }
 
 fn progress_text(id: &str, dispatch: &Value) -> String {
-    let counts = Counts::of(dispatch);
+    let counts = DeliveryCounts::from_dispatch(dispatch);
     format!(
         "dispatch {id}: {} of {} done, {} queued, {} sent",
         counts.ended(),
@@ -288,13 +291,13 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
 
 /// Fails unless every delivery succeeded. A dispatch without deliveries succeeds.
 fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
-    let counts = Counts::of(dispatch);
+    let counts = DeliveryCounts::from_dispatch(dispatch);
     if let Some(reason) = dispatch::stop_reason(dispatch) {
         return Err(ClientError::Undelivered(format!(
             "dispatch {id} was stopped: {reason}"
         )));
     }
-    if let Some(skipped) = dispatch::skipped(dispatch).filter(|_| counts.total() == 0) {
+    if let Some(skipped) = dispatch::skipped_text(dispatch).filter(|_| counts.total() == 0) {
         return Err(ClientError::Undelivered(format!(
             "dispatch {id} reached no agent: {skipped}"
         )));

@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Runtime};
 use self::{
     args::ClientCommand,
     http::Client,
-    output::{Output, Renderers, note},
+    output::{Output, Renderers, print_note},
 };
 use super::{CliError, ProcessContext, args::ConnectionArgs};
 use crate::clock::SystemClock;
@@ -67,17 +67,17 @@ impl CommandContext {
 
     /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
     fn show_list(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
-        let missing = regions::scope::missing(response);
+        let missing = regions::scope::missing_regions_text(response);
         if !missing.is_empty() && self.client.region.as_deref() != Some("*") {
             return Err(CliError::Failed(missing.trim_end().to_owned()));
         }
         self.show(response, view)?;
         if !missing.is_empty() && !self.output.is_human_readable() {
-            note(missing.trim_end());
+            print_note(missing.trim_end());
         }
         if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string)
         {
-            note("there are more: raise --limit");
+            print_note("there are more: raise --limit");
         }
         Ok(())
     }
@@ -97,7 +97,7 @@ pub(super) fn run(
         .client
         .region
         .take_if(|_| command.crosses_regions());
-    let output = output(&connection, process);
+    let output = output_settings(&connection, process);
     if connection.client.url.is_some()
         && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
     {
@@ -128,10 +128,10 @@ fn with_node(
     process: &ProcessContext,
     command: impl AsyncFnOnce(&mut CommandContext) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let output = output(&connection, process);
+    let output = output_settings(&connection, process);
     let client = Client::new(connect::find(connection, process)?)?;
     let mut context = CommandContext { client, output };
-    let runtime = runtime()?;
+    let runtime = build_runtime()?;
     let result = runtime.block_on(command(&mut context));
     // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
@@ -139,7 +139,7 @@ fn with_node(
 }
 
 /// Derives the output settings from the options and the terminal.
-fn output(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
+fn output_settings(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
     Output {
         format: connection.client.output.unwrap_or_default(),
         is_terminal: process.is_output_terminal,
@@ -148,7 +148,7 @@ fn output(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
     }
 }
 
-fn runtime() -> Result<Runtime, CliError> {
+fn build_runtime() -> Result<Runtime, CliError> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(CliError::Runtime)
 }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::CommandContext;
 use super::error::ClientError;
 use super::http::Call;
-use super::regions::scope::missing;
+use super::regions::scope::missing_regions_text;
 use super::text::{cell, items, number};
 
 /// Minimum length of a UID prefix. A shorter one would match too many agents.
@@ -16,7 +16,7 @@ const UID_CHARS_MIN: usize = 4;
 const SCANNED_MAX: u32 = 10_000;
 
 /// Maximum number of candidates listed for an ambiguous name.
-const LISTED_MAX: usize = 10;
+const CANDIDATES_LISTED_MAX: usize = 10;
 
 /// An agent given on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,23 +44,23 @@ impl AgentName {
             Self::Text(text) => text,
         };
         let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
-        let limit = u32::try_from(LISTED_MAX + 1).ok();
+        let limit = u32::try_from(CANDIDATES_LISTED_MAX + 1).ok();
         let matching = context.client.pages(by_name, "items", limit).await?;
         let mut agents: Vec<Value> = items(&matching, "items").to_vec();
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
-            let by_text = Call::get(&["agents"]).with("q", Some(&prefix));
-            let listed = context
+            let search = Call::get(&["agents"]).with("q", Some(&prefix));
+            let candidates = context
                 .client
-                .pages(by_text, "items", Some(SCANNED_MAX))
+                .pages(search, "items", Some(SCANNED_MAX))
                 .await?;
-            let listed = items(&listed, "items").iter();
-            agents = listed
+            let candidates = items(&candidates, "items").iter();
+            agents = candidates
                 .filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix))
                 .cloned()
                 .collect();
         }
-        let missing = missing(&matching);
+        let missing = missing_regions_text(&matching);
         if agents.is_empty() && !missing.is_empty() {
             return Err(ClientError::UnresolvedName(missing.trim_end().to_owned()));
         }
@@ -77,12 +77,12 @@ fn single_uid(text: &str, agents: &[Value]) -> Result<String, ClientError> {
              hint: `ampora agents list -q {text}` lists the agents that have this text in their name or uid"
         ))),
         several => {
-            let lines = several.iter().take(LISTED_MAX).map(|agent| {
+            let lines = several.iter().take(CANDIDATES_LISTED_MAX).map(|agent| {
                 let [uid, name, state] =
                     ["/instance_uid", "/name", "/state"].map(|field| cell(agent, field));
                 format!("\n  {uid}  {name}  {state}")
             });
-            let more = if several.len() > LISTED_MAX {
+            let more = if several.len() > CANDIDATES_LISTED_MAX {
                 "\n  …"
             } else {
                 ""
@@ -108,16 +108,17 @@ fn is_uid_prefix(text: &str) -> bool {
             .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// Finds an item by id, or else by name. Fails if the name is ambiguous.
+/// Finds the item whose id, or else whose name, is `text`. Fails if the name is ambiguous; `what` is the kind of item
+/// for that error message.
 pub(super) fn find<'a>(
     what: &str,
     text: &str,
-    listed: &'a [Value],
+    candidates: &'a [Value],
 ) -> Result<Option<&'a Value>, ClientError> {
-    if let Some(item) = listed.iter().find(|item| cell(item, "/id") == text) {
+    if let Some(item) = candidates.iter().find(|item| cell(item, "/id") == text) {
         return Ok(Some(item));
     }
-    let matching = listed.iter().filter(|item| cell(item, "/name") == text);
+    let matching = candidates.iter().filter(|item| cell(item, "/name") == text);
     let matching: Vec<&Value> = matching.collect();
     match matching.as_slice() {
         [] => Ok(None),
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_is_a_uid_or_a_text() {
+    fn agent_argument_is_parsed_as_uid_or_text() {
         let uid = "01890a5d-ac96-774b-bcce-b302099a8057";
         assert_eq!(agent_name(uid), Ok(AgentName::Uid(uid.parse().unwrap())));
         assert_eq!(agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
@@ -173,15 +174,15 @@ mod tests {
     }
 
     #[test]
-    fn an_id_wins_over_a_name_and_a_name_has_to_be_unique() {
-        let listed = [
+    fn id_takes_precedence_and_names_must_be_unique() {
+        let candidates = [
             json!({"id": 1, "name": "2"}),
             json!({"id": 2, "name": "b"}),
             json!({"id": 3, "name": "c"}),
             json!({"id": 4, "name": "c"}),
         ];
         let id = |text: &str| {
-            find("node", text, &listed)
+            find("node", text, &candidates)
                 .map(|item| item.map(|item| cell(item, "/id")))
                 .map_err(|error| error.to_string())
         };

@@ -83,7 +83,7 @@ impl Output {
 }
 
 /// Prints a note to standard error, ignoring write errors.
-pub(super) fn note(text: &str) {
+pub(super) fn print_note(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
@@ -158,7 +158,7 @@ mod tests {
             "empty": {}, "list": [], "nested": {"a": [{"b": []}]},
         });
         let text = rendered(Format::Yaml, &response);
-        let back: Value = serde_saphyr::from_str(&text).expect(&text);
-        assert_eq!(back, response, "{text}");
+        let parsed: Value = serde_saphyr::from_str(&text).expect(&text);
+        assert_eq!(parsed, response, "{text}");
     }
 }

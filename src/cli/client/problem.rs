@@ -34,8 +34,8 @@ pub(super) struct FieldError {
 }
 
 impl Problem {
-    /// Returns whether the request may be retried automatically. If its outcome is unknown, the
-    /// idempotency key prevents it from taking effect twice.
+    /// Returns whether the request may be retried automatically. If its outcome is unknown, the idempotency key
+    /// prevents the request from taking effect twice.
     pub(super) fn may_retry(&self) -> bool {
         self.retryable && self.may_have_taken_effect != "yes"
     }

@@ -1,4 +1,5 @@
-//! `ampora rollouts`: starts, shows and controls rollouts.
+//! `ampora rollouts`: starts, shows and controls rollouts, which move a group of agents to another configuration
+//! version.
 
 mod stages;
 mod start;
@@ -155,11 +156,11 @@ pub(super) async fn run(
         RolloutsCommand::Show(args) => {
             show(context, &args.rollout.id.to_string(), args.watch).await
         }
-        RolloutsCommand::Advance(args) => control(context, args.id, "advance").await,
-        RolloutsCommand::Cancel(args) => control(context, args.id, "cancel").await,
-        RolloutsCommand::Pause(args) => control(context, args.id, "pause").await,
-        RolloutsCommand::Resume(args) => control(context, args.id, "resume").await,
-        RolloutsCommand::Rollback(args) => control(context, args.id, "rollback").await,
+        RolloutsCommand::Advance(args) => post_action(context, args.id, "advance").await,
+        RolloutsCommand::Cancel(args) => post_action(context, args.id, "cancel").await,
+        RolloutsCommand::Pause(args) => post_action(context, args.id, "pause").await,
+        RolloutsCommand::Resume(args) => post_action(context, args.id, "resume").await,
+        RolloutsCommand::Rollback(args) => post_action(context, args.id, "rollback").await,
     }
 }
 
@@ -168,7 +169,7 @@ async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<()
     watch::show(context, watch, DETAILS, fetch).await
 }
 
-async fn control(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {
+async fn post_action(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {
     let id = id.to_string();
     let call = Call::new(Method::POST, &["rollouts", &id, action]);
     let response = context.client.call(call).await?.body;
@@ -176,11 +177,11 @@ async fn control(context: &CommandContext, id: u64, action: &str) -> Result<(), 
 }
 
 /// Formats the state.
-fn state(rollout: &Value) -> String {
+fn state_text(rollout: &Value) -> String {
     cell(rollout, "/state").replace('_', " ")
 }
 
-fn confirmed(rollout: &Value) -> String {
+fn confirmed_text(rollout: &Value) -> String {
     let (confirmed, agents) = (
         number(rollout, "/counts/confirmed"),
         number(rollout, "/counts/agents"),
@@ -189,7 +190,7 @@ fn confirmed(rollout: &Value) -> String {
 }
 
 /// Counts the agents that reported a failure or stayed unhealthy.
-fn failed(rollout: &Value) -> u64 {
+fn failed_count(rollout: &Value) -> u64 {
     number(rollout, "/counts/failed") + number(rollout, "/counts/unhealthy")
 }
 
@@ -211,9 +212,9 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             cell(item, "/id"),
             cell(item, "/group"),
             version(item, "/to"),
-            state(item),
-            confirmed(item),
-            failed(item).to_string(),
+            state_text(item),
+            confirmed_text(item),
+            failed_count(item).to_string(),
             age(item, "/started_at", options.now_ms),
         ];
         if options.is_wide {
@@ -237,7 +238,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
         ("version", version(rollout, "/to")),
         ("before", version(rollout, "/from")),
         ("plan", cell(rollout, "/plan")),
-        ("state", state(rollout)),
+        ("state", state_text(rollout)),
     ];
     lines.extend(text_at(rollout, "/region").map(|region| ("cluster", region)));
     lines.extend(text_at(rollout, "/reason").map(|reason| ("reason", reason)));
@@ -249,7 +250,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     if text_at(rollout, "/ended_at").is_some() {
         lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
     }
-    lines.push(("confirmed", format!("{} agents", confirmed(rollout))));
+    lines.push(("confirmed", format!("{} agents", confirmed_text(rollout))));
     let problems = [
         ("failed", "/counts/failed"),
         ("unhealthy", "/counts/unhealthy"),
@@ -258,7 +259,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     let problems = problems.map(|(label, pointer)| (label, number(rollout, pointer)));
     let problems = problems.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(problems.map(|(label, count)| (label, count.to_string())));
-    let text = card(&lines) + &stages::progress(rollout);
+    let text = card(&lines) + &stages::progress_table(rollout);
     let failures = items(rollout, "failures");
     if failures.is_empty() {
         return text;
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_has_one_line_for_each() {
+    fn list_has_one_line_per_rollout() {
         let text = list_text(&json!({"items": [rollout()]}), &OPTIONS);
         assert_eq!(
             text,

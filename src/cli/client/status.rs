@@ -14,7 +14,7 @@ use super::watch;
 use crate::cli::CliError;
 
 const VIEW: Renderers = Renderers {
-    text,
+    text: status_text,
     names: |response| vec![cell(response, "/url")],
 };
 
@@ -60,10 +60,10 @@ async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientE
     Ok((response, is_ready))
 }
 
-fn text(response: &Value, _: &RenderOptions) -> String {
+fn status_text(response: &Value, _: &RenderOptions) -> String {
     let mut lines = vec![("node", cell(response, "/url"))];
     match response.pointer("/ready/status") {
-        Some(_) => lines.push(("status", health(response))),
+        Some(_) => lines.push(("status", health_text(response))),
         None => lines.push((
             "status",
             "unknown: `metrics.listen` moves health to its own address".to_owned(),
@@ -74,7 +74,7 @@ fn text(response: &Value, _: &RenderOptions) -> String {
         return card(&lines);
     }
     let cluster = &response["cluster"];
-    let attention = attention(cluster);
+    let attention = attention_lines(cluster);
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
@@ -91,18 +91,18 @@ fn text(response: &Value, _: &RenderOptions) -> String {
             "cluster",
             format!("{}, this is node {node_id}", cell(cluster, "/cluster_id")),
         ),
-        ("leader", cluster::leader(cluster)),
+        ("leader", cluster::leader_text(cluster)),
         (
             "nodes",
             format!("{live} of {} live", items(cluster, "nodes").len()),
         ),
-        ("agents", agents(cluster)),
+        ("agents", agents_text(cluster)),
     ]);
     card(&lines)
 }
 
 /// Formats the number of agents in total and by state.
-fn agents(cluster: &Value) -> String {
+fn agents_text(cluster: &Value) -> String {
     let total = counted(number(cluster, "/agents"), "agent", "agents");
     let states = ["healthy", "unhealthy", "unknown", "stale", "disconnected"];
     let states = states.into_iter().filter_map(|state| {
@@ -123,12 +123,12 @@ fn agents(cluster: &Value) -> String {
 }
 
 /// Returns one line for each problem that needs an operator's attention.
-fn attention(cluster: &Value) -> Vec<String> {
+fn attention_lines(cluster: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     let nodes = items(cluster, "nodes").iter();
     for node in nodes
         .filter(|node| !cluster::is_live(node))
-        .take(NODES_NAMED_MAX)
+        .take(UNREACHABLE_LISTED_MAX)
     {
         let (id, name) = (cell(node, "/id"), cell(node, "/name"));
         lines.push(format!("node {id} ({name}) does not answer"));
@@ -156,10 +156,10 @@ fn attention(cluster: &Value) -> Vec<String> {
 }
 
 /// Maximum number of unreachable nodes listed.
-const NODES_NAMED_MAX: usize = 7;
+const UNREACHABLE_LISTED_MAX: usize = 7;
 
 /// Formats the overall status, followed by each part that is not ok.
-fn health(response: &Value) -> String {
+fn health_text(response: &Value) -> String {
     let mut text = cell(response, "/ready/status");
     let parts = response.pointer("/ready/parts").and_then(Value::as_object);
     for (name, part) in parts.into_iter().flatten() {
@@ -196,7 +196,7 @@ mod tests {
             ], "agents_by_state": {"healthy": 2, "unhealthy": 1, "stale": 2, "config_failed": 1}},
         });
         assert_eq!(
-            text(&response, &OPTIONS),
+            status_text(&response, &OPTIONS),
             "node       http://h\n\
              status     degraded\n\
              \u{20}          storage degraded: the disk is nearly full\n\
@@ -216,9 +216,9 @@ mod tests {
     fn healthy_fleet_needs_no_attention() {
         let mut cluster =
             json!({"agents": 1, "nodes": [{"live": true}], "agents_by_state": {"healthy": 1}});
-        assert!(attention(&cluster).is_empty());
+        assert!(attention_lines(&cluster).is_empty());
         cluster["agents_by_state"] = json!({"disconnected": 1});
-        assert_eq!(attention(&cluster), ["no agent is connected"]);
+        assert_eq!(attention_lines(&cluster), ["no agent is connected"]);
     }
 
     #[test]
@@ -228,7 +228,7 @@ mod tests {
             "cluster": null, "cluster_error": "no token",
         });
         assert_eq!(
-            text(&response, &OPTIONS),
+            status_text(&response, &OPTIONS),
             "node     http://h\nstatus   ok\ncluster  not known: no token\n"
         );
     }

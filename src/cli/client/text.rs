@@ -1,4 +1,4 @@
-//! Formats JSON values as table cells, detail cards and ages. Missing and null fields become a
+//! Formats JSON values as table cells, cards (aligned name-value lines) and ages. Missing and null fields become a
 //! dash, so that responses of older and newer nodes can still be shown.
 
 use std::borrow::Cow;
@@ -17,7 +17,7 @@ const HASH_CHARS: usize = 12;
 pub(super) struct RenderOptions {
     /// Whether to show additional columns.
     pub(super) is_wide: bool,
-    /// Wall time, for ages.
+    /// The current wall time in milliseconds, from which ages such as `5m ago` are computed.
     pub(super) now_ms: u64,
 }
 
@@ -139,7 +139,7 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
         return MISSING.to_owned();
     };
-    let Some(ago_ms) = wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
+    let Some(ago_ms) = parse_wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
         return escape(text).into_owned();
     };
     let seconds = ago_ms / 1000;
@@ -152,7 +152,7 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     }
 }
 
-fn wall_ms(text: &str) -> Option<u64> {
+fn parse_wall_ms(text: &str) -> Option<u64> {
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()
 }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_null_and_empty_are_a_dash() {
+    fn absent_null_and_empty_values_become_a_dash() {
         let value = json!({"a": null, "b": "", "c": {"d": 3}, "e": true});
         for pointer in ["/a", "/b", "/c", "/x", "/c/x"] {
             assert_eq!(cell(&value, pointer), "-", "{pointer}");

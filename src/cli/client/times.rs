@@ -17,40 +17,40 @@ const UNITS: [(char, u64); 5] = [
 /// Parses a duration: a number of seconds, or numbers with units such as `90s` and `1h30m`.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
-    duration(text)
+    parse_duration(text)
         .filter(|seconds| *seconds > 0)
         .ok_or_else(invalid)
 }
 
 /// Like [`seconds`], but accepts 0.
 pub(super) fn seconds_or_zero(text: &str) -> Result<u64, String> {
-    duration(text).map_or_else(|| seconds(text), Ok)
+    parse_duration(text).map_or_else(|| seconds(text), Ok)
 }
 
-fn duration(text: &str) -> Option<u64> {
+fn parse_duration(text: &str) -> Option<u64> {
     if let Ok(seconds) = text.parse::<u64>() {
         return Some(seconds);
     }
     let mut total = 0_u64;
     let mut rest = text;
     while !rest.is_empty() {
-        let unit_at = rest.find(|letter: char| !letter.is_ascii_digit())?;
-        let count: u64 = rest[..unit_at].parse().ok()?;
-        let letter = rest[unit_at..].chars().next()?;
+        let unit_index = rest.find(|letter: char| !letter.is_ascii_digit())?;
+        let count: u64 = rest[..unit_index].parse().ok()?;
+        let letter = rest[unit_index..].chars().next()?;
         let (_, unit) = UNITS.iter().find(|(name, _)| *name == letter)?;
         total = total.checked_add(count.checked_mul(*unit)?)?;
-        rest = &rest[unit_at + 1..];
+        rest = &rest[unit_index + 1..];
     }
     (!text.is_empty()).then_some(total)
 }
 
-/// Converts a time argument to RFC 3339, using the local clock for ages.
+/// Converts a time argument to RFC 3339, using the local clock to resolve an age such as `24h` (24 hours ago).
 pub(super) fn time(text: &str) -> Result<String, String> {
-    time_at(text, SystemClock.wall_ms())
+    time_relative_to(text, SystemClock.wall_ms())
 }
 
 /// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
-fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
+fn time_relative_to(text: &str, now_ms: u64) -> Result<String, String> {
     let invalid = || {
         "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
          3339 (2026-12-17T10:00:00+01:00)"
@@ -60,7 +60,7 @@ fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     // A bare number is ambiguous: it could be seconds or a year.
-    let ago = duration(text).filter(|_| text.parse::<u64>().is_err());
+    let ago = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
     if let Some(ago) = ago {
         return Ok(rfc3339(now_ms.saturating_sub(ago.saturating_mul(1000))));
     }
@@ -124,7 +124,11 @@ mod tests {
             ("2026-12-17 10:00:30", "2026-12-17T10:00:30Z"),
             ("2026-12-17T10:00:00+01:00", "2026-12-17T10:00:00+01:00"),
         ] {
-            assert_eq!(time_at(text, now_ms).as_deref(), Ok(expected), "{text}");
+            assert_eq!(
+                time_relative_to(text, now_ms).as_deref(),
+                Ok(expected),
+                "{text}"
+            );
         }
         for bad in [
             "",
@@ -137,7 +141,7 @@ mod tests {
             "-24h",
             "2026-12-1é",
         ] {
-            assert!(time_at(bad, now_ms).is_err(), "{bad}");
+            assert!(time_relative_to(bad, now_ms).is_err(), "{bad}");
         }
     }
 }

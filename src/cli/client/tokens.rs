@@ -8,7 +8,7 @@ use super::CommandContext;
 use super::args::LimitArgs;
 use super::http::{Body, Call};
 use super::naming::find;
-use super::output::{Renderers, note};
+use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::times::seconds;
 use crate::cli::{CliError, args::Format};
@@ -69,7 +69,7 @@ const CREATED: Renderers = Renderers {
             ("name", cell(response, "/name")),
             ("role", cell(response, "/role")),
         ];
-        lines.extend(secret(response));
+        lines.extend(secret_lines(response));
         card(&lines)
     },
     names: |response| vec![cell(response, "/id")],
@@ -88,7 +88,7 @@ const REVOKED: Renderers = Renderers {
 };
 
 /// Returns the lines for the expiry and the secret of a new token.
-pub(super) fn secret(response: &Value) -> [(&'static str, String); 2] {
+pub(super) fn secret_lines(response: &Value) -> [(&'static str, String); 2] {
     let expires = text_at(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
     let text = text_at(response, "/token").unwrap_or_else(|| {
         "only shown in the first response; revoke this one and create another".to_owned()
@@ -127,19 +127,19 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
             let list = context.client.pages(Call::get(&["tokens"]), "items", None);
             let list = list.await?;
             let listed_token = find("token", &which, items(&list, "items"))?;
-            // Let the node report an unknown token.
+            // If the token is not listed, send the request anyway, so that the node reports the error.
             let unlisted_token = json!({"id": which});
             let token = listed_token.unwrap_or(&unlisted_token);
             revoke(context, &["tokens"], token).await?;
             if let Some(text) = remaining_tokens_warning(&list, &cell(token, "/id")) {
-                note(&text);
+                print_note(&text);
             }
             Ok(())
         }
     }
 }
 
-/// Builds a warning about the tokens that a revoked admin token created. They stay valid, because
+/// Builds a warning about the tokens that were created with a revoked admin token. Those tokens stay valid, because
 /// programs may depend on them.
 fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     let tokens = items(list, "items");
@@ -160,17 +160,17 @@ fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     })
 }
 
-/// Revokes a token of any kind.
+/// Revokes an API, enrollment or join token. `collection` is the REST path of the list that contains it.
 pub(super) async fn revoke(
     context: &CommandContext,
-    list: &[&str],
+    collection: &[&str],
     token: &Value,
 ) -> Result<(), CliError> {
     let id = cell(token, "/id");
-    let path = [list, &[&*id]].concat();
+    let path = [collection, &[&*id]].concat();
     let call = Call::new(Method::DELETE, &path);
     context.client.call(call).await?;
-    // The response has no body, so JSON and YAML print nothing.
+    // The response has no body, so there is nothing to print as JSON or YAML.
     if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
@@ -208,7 +208,7 @@ mod tests {
         let list = json!({"items": [
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
         ]});
-        let text = remaining_tokens_warning(&list, "1").expect("ann created a token");
+        let text = remaining_tokens_warning(&list, "1").expect("there should be a warning");
         assert!(
             text.starts_with("tokens that ann created still work: 2 (ci). "),
             "{text}"
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn token_is_shown_once_and_its_absence_explained() {
+    fn output_shows_the_secret_or_explains_why_it_is_missing() {
         let mut created = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
         let options = RenderOptions {
             is_wide: false,
@@ -231,7 +231,7 @@ mod tests {
         );
         created
             .as_object_mut()
-            .expect("the token is an object")
+            .expect("the token should be an object")
             .remove("token");
         assert!((CREATED.text)(&created, &options).contains("revoke this one"));
     }

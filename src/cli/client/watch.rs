@@ -1,6 +1,7 @@
-//! Prints a response once, or whenever it changes.
+//! Prints a response once or, with `--watch`, again whenever it changes.
 //!
-//! Events only trigger a new request. Their content is ignored, so missing some during a reconnect is harmless.
+//! An event from the node's event stream only triggers a new request. The content of events is ignored, so it is
+//! harmless to miss some during a reconnect.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
 use super::http::Call;
-use super::output::{Renderers, note};
+use super::output::{Renderers, print_note};
 use crate::cli::{CliError, print};
 use crate::clock::SystemClock;
 
@@ -25,7 +26,8 @@ const PAUSE_MIN_MS: u64 = 250;
 /// The pause after a request, as a multiple of the request's duration. Limits the cost of watching a large fleet.
 const PAUSE_FACTOR: u64 = 4;
 /// The event kinds that do not concern a single agent.
-const FLEET_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
+const NON_AGENT_EVENT_KINDS: &str =
+    "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
 /// The escape sequence that clears a terminal.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 
@@ -37,8 +39,8 @@ pub(super) async fn show(
     view: Renderers,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
-    let events = Call::get(&["events"]).with("kinds", Some(FLEET_KINDS));
-    show_on(context, watch, events, view, fetch).await
+    let events = Call::get(&["events"]).with("kinds", Some(NON_AGENT_EVENT_KINDS));
+    show_on_events(context, watch, events, view, fetch).await
 }
 
 /// Builds the request for the events that can change how an agent is shown.
@@ -47,7 +49,7 @@ pub(super) fn agent_events() -> Call<'static> {
 }
 
 /// Like [`show`], for a result that changes with the given events.
-pub(super) async fn show_on(
+pub(super) async fn show_on_events(
     context: &CommandContext,
     watch: WatchArgs,
     events: Call<'_>,
@@ -60,15 +62,19 @@ pub(super) async fn show_on(
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        ended = watch_loop(context, &changed, view, fetch) => ended,
-        never = follow(context, events, &changed) => match never {},
+        result = watch_loop(context, &changed, view, fetch) => result,
+        never = notify_on_events(context, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(()),
     }
 }
 
 /// Notifies `changed` whenever the event stream sends data or ends. This includes keep-alive comments, which therefore
 /// refresh the ages on the screen.
-async fn follow(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
+async fn notify_on_events(
+    context: &CommandContext,
+    events: Call<'_>,
+    changed: &Notify,
+) -> Infallible {
     loop {
         let stream = context.client.download(events.clone(), |_| {
             changed.notify_one();
@@ -82,7 +88,7 @@ async fn follow(context: &CommandContext, events: Call<'_>, changed: &Notify) ->
 }
 
 /// Fields that change even when the fleet is idle.
-const VOLATILE: [&str; 9] = [
+const VOLATILE_FIELDS: [&str; 9] = [
     "applied_index",
     "expires_in_ms",
     "lag",
@@ -94,13 +100,13 @@ const VOLATILE: [&str; 9] = [
     "snapshot_index",
 ];
 
-/// Returns a response without its [`VOLATILE`] fields.
+/// Returns a response without its [`VOLATILE_FIELDS`] fields.
 fn strip_volatile(response: &Value) -> Value {
     match response {
         Value::Object(fields) => {
             let stable = fields
                 .iter()
-                .filter(|(name, _)| !VOLATILE.contains(&name.as_str()));
+                .filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
             stable
                 .map(|(name, value)| (name.clone(), strip_volatile(value)))
                 .collect()
@@ -119,7 +125,7 @@ async fn watch_loop(
     let mut response = fetch().await?;
     let mut previous = None;
     let mut last_error = None;
-    let mut took_ms = 0;
+    let mut fetch_ms = 0;
     loop {
         let render = |response, now_ms| context.output.render(response, view, now_ms);
         let text = render(&response, SystemClock.wall_ms())?;
@@ -129,7 +135,7 @@ async fn watch_loop(
                 previous = Some(text);
             }
         } else {
-            // In a pipe, print only changes other than the passing of time.
+            // In a pipe, print again only if something other than ages and volatile fields has changed.
             let stable_text = render(&strip_volatile(&response), 0)?;
             if previous.as_ref() != Some(&stable_text) {
                 print(&text)?;
@@ -138,14 +144,14 @@ async fn watch_loop(
         }
         loop {
             tokio::time::sleep(Duration::from_millis(
-                PAUSE_MIN_MS.max(took_ms * PAUSE_FACTOR),
+                PAUSE_MIN_MS.max(fetch_ms * PAUSE_FACTOR),
             ))
             .await;
             changed.notified().await;
-            let began_ms = SystemClock.boot_ms();
+            let started_ms = SystemClock.boot_ms();
             let result = fetch().await;
-            took_ms = if result.is_ok() {
-                SystemClock.boot_ms().saturating_sub(began_ms)
+            fetch_ms = if result.is_ok() {
+                SystemClock.boot_ms().saturating_sub(started_ms)
             } else {
                 0
             };
@@ -160,7 +166,7 @@ async fn watch_loop(
                 Err(error) if error.is_transient() => {
                     let text = error.to_string();
                     if last_error.as_ref() != Some(&text) {
-                        note(&text);
+                        print_note(&text);
                         last_error = Some(text);
                     }
                 }
@@ -178,14 +184,14 @@ mod tests {
 
     #[test]
     fn volatile_fields_are_ignored() {
-        let at = |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
+        let response_at = |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
         assert_eq!(
-            strip_volatile(&at(1, "stale")),
-            strip_volatile(&at(2, "stale"))
+            strip_volatile(&response_at(1, "stale")),
+            strip_volatile(&response_at(2, "stale"))
         );
         assert_ne!(
-            strip_volatile(&at(1, "stale")),
-            strip_volatile(&at(1, "connected"))
+            strip_volatile(&response_at(1, "stale")),
+            strip_volatile(&response_at(1, "connected"))
         );
     }
 }

@@ -1,5 +1,5 @@
-//! The addresses and keys of peers. They are stored outside the log, because a starting node must
-//! reach its peers before it can catch up.
+//! The addresses and keys of peers. They are stored outside the Raft log, because a starting node must reach its peers
+//! before it can catch up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,9 +10,9 @@ use ampora_raft::ids::NodeId;
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
-use super::key::{KeyHash, replace};
+use super::key::{KeyHash, replace_file};
 
-/// The file in the data directory.
+/// The name of the address book's file in the data directory.
 const BOOK_FILE: &str = "peers.json";
 
 /// The maximum file size in bytes, enough for 1000 nodes with the longest addresses.
@@ -71,12 +71,12 @@ impl AddressBook {
         self.endpoints.load().get(&node).cloned()
     }
 
-    /// Replaces all entries. The next call to a node whose entry changed reconnects.
+    /// Replaces all entries. If a node's entry changes, the next call to that node opens a new connection.
     pub fn set(&self, endpoints: BTreeMap<NodeId, PeerEndpoint>) {
         self.endpoints.store(Arc::new(endpoints));
     }
 
-    /// Loads the address book, which is empty if the file does not exist. Blocks.
+    /// Loads the address book, which is empty if the file does not exist. This function blocks on file I/O.
     ///
     /// # Errors
     /// Fails if the file is unreadable or damaged.
@@ -105,7 +105,7 @@ impl AddressBook {
         Ok(book)
     }
 
-    /// Saves the address book. Blocks.
+    /// Saves the address book. This function blocks on file I/O.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
@@ -120,7 +120,7 @@ impl AddressBook {
             })
             .collect();
         let bytes = serde_json::to_vec_pretty(&stored_peers).map_err(io::Error::from)?;
-        Ok(replace(&data_dir.join(BOOK_FILE), &bytes)?)
+        Ok(replace_file(&data_dir.join(BOOK_FILE), &bytes)?)
     }
 }
 
@@ -132,10 +132,10 @@ mod tests {
 
     #[test]
     fn a_saved_book_loads_again() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         assert!(
             AddressBook::load(dir.path())
-                .expect("empty")
+                .expect("a missing file should not be an error")
                 .all()
                 .is_empty()
         );
@@ -145,24 +145,24 @@ mod tests {
             key: [key; 32],
         };
         book.set([(NodeId(1), endpoint(1, 7)), (NodeId(9), endpoint(2, 8))].into());
-        book.save(dir.path()).expect("the book is saved");
+        book.save(dir.path()).expect("the book should be saved");
         book.set([(NodeId(9), endpoint(3, 8))].into());
-        book.save(dir.path()).expect("the book is replaced");
-        let loaded = AddressBook::load(dir.path()).expect("the saved book loads");
+        book.save(dir.path()).expect("the book should be replaced");
+        let loaded = AddressBook::load(dir.path()).expect("the saved book should load");
         assert_eq!(*loaded.all(), *book.all());
-        let file = std::fs::metadata(dir.path().join(BOOK_FILE)).expect("a file");
+        let file = std::fs::metadata(dir.path().join(BOOK_FILE)).expect("the file should exist");
         assert_eq!(file.permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
     fn a_damaged_book_is_an_error() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let truncated = "[{\"node_id\": 1,";
         let short_key = "[{\"node_id\": 1, \"address\": \"a:1\", \"key\": \"00\"}]";
         for text in [truncated, short_key] {
-            std::fs::write(dir.path().join(BOOK_FILE), text).expect("written");
-            let refused = AddressBook::load(dir.path()).expect_err("damaged");
-            assert!(refused.to_string().contains(BOOK_FILE), "{refused}");
+            std::fs::write(dir.path().join(BOOK_FILE), text).expect("the file should be written");
+            let error = AddressBook::load(dir.path()).expect_err("the file should be rejected");
+            assert!(error.to_string().contains(BOOK_FILE), "{error}");
         }
     }
 }

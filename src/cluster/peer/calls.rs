@@ -1,7 +1,7 @@
 //! The calls and responses between nodes.
 //!
-//! Different versions exchange these types during an upgrade: append variants at the end, and never
-//! change a struct.
+//! Nodes of different versions exchange these types during an upgrade, so their encoding must stay the same. Add new
+//! variants only at the end, and never change a struct.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub(super) const HEADERS_MAX: usize = 16;
 /// The maximum total size of the names and values of those headers.
 pub(super) const HEADER_BYTES_MAX: usize = 16 * 1024;
 
-/// The maximum size of a name, version or address. These are logged and may come from non-members.
+/// The maximum size of a name, version or address. The limit is needed because these texts are logged and may come from
+/// non-members.
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// A request from one node to another.
@@ -35,15 +36,17 @@ const TEXT_BYTES_MAX: usize = 1024;
 pub enum PeerCall {
     /// A Raft request; answered by [`PeerAnswer::Raft`].
     Raft(RaftRequest),
-    /// Requests the node's identity, also with a join token; answered by [`PeerAnswer::Hello`].
+    /// Requests the node's identity, which a caller with only a join token may also do; answered by
+    /// [`PeerAnswer::Hello`].
     Hello(Hello),
     /// The obsolete join request, which is always refused.
     Redeem(LegacyJoinRequest),
-    /// A poll of an agent that the called node owns; answered by [`PeerAnswer::Exchanged`].
+    /// Forwards an agent's HTTP poll to the node that owns the agent's session; answered by [`PeerAnswer::Exchanged`].
     Exchange(ForwardedPoll),
     /// Requests the last-seen times of up to 1000 agents; answered by [`PeerAnswer::LastSeen`].
     LastSeen(Vec<InstanceUid>),
-    /// Fetches a reported body from the node that stores it; answered by [`PeerAnswer::Body`].
+    /// Fetches content that an agent reported, such as its effective configuration, from the node that stores it;
+    /// answered by [`PeerAnswer::Body`].
     Body(BodyHash),
     /// Requests membership, which needs a join token; answered by [`PeerAnswer::Redeemed`].
     Join(JoinRequest),
@@ -115,7 +118,7 @@ pub struct Hello {
     pub version: Arc<str>,
     /// The highest supported feature level.
     pub level: u16,
-    /// The lineage of the node's cluster, if it has joined one.
+    /// The ID (lineage) of the node's cluster, if it has joined one.
     pub cluster_id: Option<u128>,
     /// The node ID, if one has been assigned.
     pub node: Option<NodeId>,
@@ -143,7 +146,7 @@ pub struct JoinRequest {
 /// Tells a node that it has been removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovalNotice {
-    /// The lineage of the cluster that removed it.
+    /// The ID (lineage) of the cluster that removed the node.
     pub cluster_id: u128,
     /// The ID that the node had in that cluster.
     pub node: NodeId,
@@ -197,7 +200,7 @@ pub enum JoinResponse {
 pub struct JoinAccepted {
     /// The node's permanent ID.
     pub node: NodeId,
-    /// The lineage of the cluster.
+    /// The ID (lineage) of the cluster.
     pub cluster_id: u128,
     /// The members of the cluster.
     pub members: Vec<MemberAddress>,
@@ -241,17 +244,17 @@ pub struct ForwardedReply {
 /// The time of an agent's last message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentActivity {
-    /// The wall time on the receiving node, for display only.
+    /// The wall time at which the node received the message. It is for display only.
     pub seen_wall_ms: u64,
-    /// The time elapsed since then.
+    /// The time that has elapsed since the message was received.
     pub silent_ms: u64,
 }
 
 impl PeerCall {
     /// Returns whether the call is within the size limits.
-    pub(super) fn is_bounded(&self) -> bool {
+    pub(super) fn is_within_limits(&self) -> bool {
         match self {
-            Self::Exchange(exchange) => are_headers_bounded(&exchange.headers),
+            Self::Exchange(exchange) => are_headers_within_limits(&exchange.headers),
             Self::LastSeen(uids) => uids.len() <= UIDS_MAX,
             Self::History(query) => {
                 usize::from(query.limit) <= PAGE_MAX && query.kinds.len() <= EventKind::ALL.len()
@@ -284,7 +287,7 @@ fn is_short(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX
 }
 
-fn are_headers_bounded(headers: &[(Arc<str>, Bytes)]) -> bool {
+fn are_headers_within_limits(headers: &[(Arc<str>, Bytes)]) -> bool {
     let bytes = headers.iter().map(|(name, value)| name.len() + value.len());
     headers.len() <= HEADERS_MAX && bytes.sum::<usize>() <= HEADER_BYTES_MAX
 }

@@ -1,4 +1,7 @@
-//! The RPC client: one connection per peer and lane, opened on demand.
+//! The client for calls to other nodes.
+//!
+//! Calls are divided into classes, called lanes, so that urgent calls never wait behind large ones. The client opens
+//! one connection per peer and lane, on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,7 +26,7 @@ use super::calls::{
     PeerAnswer, PeerCall, RemovalNotice,
 };
 use super::frames::{self, FrameKind};
-use super::join_proof::{ChannelBinding, channel};
+use super::join_proof::{ChannelBinding, channel_binding};
 use super::key::{KeyHash, NodeKey};
 use super::link::{Lane, LinkContext, PeerLink, connect, explain_tls_error, unknown_peer};
 use super::outages::Outages;
@@ -83,9 +86,9 @@ impl Peers {
         time_limit: Duration,
     ) -> io::Result<PeerAnswer> {
         let body = encode_message(EnvelopeKind::PeerCall, call)?;
-        let lane = lane(call, body.len());
+        let lane = choose_lane(call, body.len());
         let answer = self.link(node, lane)?.request(body, time_limit).await?;
-        decode(&answer)
+        decode_answer(&answer)
     }
 
     /// Sends a Raft request.
@@ -104,7 +107,7 @@ impl Peers {
         if let PeerAnswer::Raft(response) = answer {
             return Ok(response);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Requests the node's identity and version.
@@ -123,7 +126,7 @@ impl Peers {
         if let PeerAnswer::Hello(hello) = answer {
             return Ok(hello);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Forwards an agent's poll to the owner of its session.
@@ -142,7 +145,7 @@ impl Peers {
         if let PeerAnswer::Exchanged(exchanged) = answer {
             return Ok(exchanged);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Requests the last-seen times of up to 1000 agents.
@@ -164,7 +167,7 @@ impl Peers {
         {
             return Ok(seen.clone());
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Fetches a body that an agent reported to the node.
@@ -183,7 +186,7 @@ impl Peers {
         if let PeerAnswer::Body(body) = answer {
             return Ok(body);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Queries the node's local history of an agent.
@@ -199,10 +202,10 @@ impl Peers {
         let answer = self
             .request(node, &PeerCall::History(query), time_limit)
             .await?;
-        if let PeerAnswer::History(part) = answer {
-            return Ok(part);
+        if let PeerAnswer::History(page) = answer {
+            return Ok(page);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Returns the peers that are known to be unreachable. Only a leader or candidate has this
@@ -220,16 +223,16 @@ impl Peers {
     pub async fn announce_address(
         &self,
         node: NodeId,
-        own: Arc<str>,
+        own_address: Arc<str>,
         time_limit: Duration,
     ) -> io::Result<Vec<MemberAddress>> {
         let answer = self
-            .request(node, &PeerCall::AnnounceAddress(own), time_limit)
+            .request(node, &PeerCall::AnnounceAddress(own_address), time_limit)
             .await?;
         if let PeerAnswer::Members(members) = answer {
             return Ok(members);
         }
-        Err(unexpected(&answer))
+        Err(unexpected_answer(&answer))
     }
 
     /// Returns the link to a node. Creating a link also drops the links to nodes that have left the address book.
@@ -272,7 +275,8 @@ impl PeerNetwork for Peers {
     }
 }
 
-fn lane(call: &PeerCall, bytes: usize) -> Lane {
+/// Chooses the lane for a call whose encoded size is `bytes`.
+fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
     match call {
         PeerCall::Raft(request) if !request.is_urgent() => Lane::Bulk,
         PeerCall::Raft(request) => match request.name() {
@@ -302,14 +306,14 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
 }
 
 /// Requests to join the cluster through the node at `address`, which must hold one of the
-/// `expected` keys. Adds the proof that this node holds `own_key` to the request.
+/// `expected_keys` keys. Adds the proof that this node holds `own_key` to the request.
 ///
 /// # Errors
 /// Fails if the address is unreachable, or the node there has an unexpected key or does not know
 /// the token ([`io::ErrorKind::PermissionDenied`]).
 pub async fn join(
     address: &str,
-    expected: &[KeyHash],
+    expected_keys: &[KeyHash],
     token_key: &NodeKey,
     own_key: &NodeKey,
     mut join: JoinRequest,
@@ -319,11 +323,11 @@ pub async fn join(
         (join.public_key, join.signature) = own_key.prove(channel)?;
         Ok(PeerCall::Join(join))
     };
-    let answer = call_at(address, expected, token_key, call, time_limit).await?;
+    let answer = call_at(address, expected_keys, token_key, call, time_limit).await?;
     if let PeerAnswer::Redeemed(redeemed) = answer {
         return Ok(redeemed);
     }
-    Err(unexpected(&answer))
+    Err(unexpected_answer(&answer))
 }
 
 /// Requests the identity of the node at `address`, authenticating with a join token.
@@ -332,37 +336,37 @@ pub async fn join(
 /// Fails like [`join`].
 pub async fn hello_at(
     address: &str,
-    expected: &[KeyHash],
+    expected_keys: &[KeyHash],
     token_key: &NodeKey,
     hello: Hello,
     time_limit: Duration,
 ) -> io::Result<Hello> {
     let call = |_: &ChannelBinding| Ok(PeerCall::Hello(hello));
-    let answer = call_at(address, expected, token_key, call, time_limit).await?;
+    let answer = call_at(address, expected_keys, token_key, call, time_limit).await?;
     if let PeerAnswer::Hello(hello) = answer {
         return Ok(hello);
     }
-    Err(unexpected(&answer))
+    Err(unexpected_answer(&answer))
 }
 
-/// Announces this node's address to the member at `address`, which must hold one of the `expected`
+/// Announces this node's address to the member at `address`, which must hold one of the `expected_keys`
 /// keys. Returns the addresses that have been announced to that member.
 ///
 /// # Errors
 /// Fails if no member responds at the address.
 pub async fn announce_address(
     address: &str,
-    expected: &[KeyHash],
+    expected_keys: &[KeyHash],
     key: &NodeKey,
-    own: Arc<str>,
+    own_address: Arc<str>,
     time_limit: Duration,
 ) -> io::Result<Vec<MemberAddress>> {
-    let call = |_: &ChannelBinding| Ok(PeerCall::AnnounceAddress(own));
-    let answer = call_at(address, expected, key, call, time_limit).await?;
+    let call = |_: &ChannelBinding| Ok(PeerCall::AnnounceAddress(own_address));
+    let answer = call_at(address, expected_keys, key, call, time_limit).await?;
     if let PeerAnswer::Members(members) = answer {
         return Ok(members);
     }
-    Err(unexpected(&answer))
+    Err(unexpected_answer(&answer))
 }
 
 /// Asks a peer whether the node with `key` was removed. Returns `None` if the peer has no notice or does not answer.
@@ -382,40 +386,42 @@ pub async fn removal_at(
 /// Makes one call on a dedicated connection.
 async fn call_at(
     address: &str,
-    expected: &[KeyHash],
+    expected_keys: &[KeyHash],
     key: &NodeKey,
     call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
     time_limit: Duration,
 ) -> io::Result<PeerAnswer> {
     let exchange = async {
-        let (mut stream, _) = connect(address, key, expected.to_vec()).await?;
-        let call = call(&channel(stream.get_ref().1)?)?;
+        let (mut stream, _) = connect(address, key, expected_keys.to_vec()).await?;
+        let call = call(&channel_binding(stream.get_ref().1)?)?;
         let call = encode_message(EnvelopeKind::PeerCall, &call)?;
-        // A rejection arrives after the handshake and may fail the write, so read the alert first.
+        // If the peer rejects the key, its TLS alert arrives after the handshake and may make the write fail. Read
+        // before checking `sent`, so that the alert is reported instead of the write error.
         let sent = frames::write(&mut stream, 1, time_limit, FrameKind::Call, &call).await;
-        let head = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
-            Ok(Some(head)) => head,
+        let header = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
+            Ok(Some(header)) => header,
             Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
             Err(error) => return Err(error.into_io()),
         };
         sent?;
-        if (head.number, head.kind) != (1, FrameKind::Answer) {
+        if (header.number, header.kind) != (1, FrameKind::Answer) {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        frames::read_body(&mut stream, head.bytes, || {}).await
+        frames::read_body(&mut stream, header.bytes, || {}).await
     };
     let answer = timeout(time_limit, exchange)
         .await?
         .map_err(explain_tls_error)?;
-    decode(&answer)
+    decode_answer(&answer)
 }
 
-fn decode(answer: &[u8]) -> io::Result<PeerAnswer> {
+fn decode_answer(answer: &[u8]) -> io::Result<PeerAnswer> {
     decode_message(EnvelopeKind::PeerAnswer, answer)
         .inspect_err(|_| PeerRejection::Malformed.count())
 }
 
-fn unexpected(answer: &PeerAnswer) -> io::Error {
+/// Converts a refusal, a removal notice or a response of the wrong kind into an error.
+fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
     match answer {
         PeerAnswer::Refused(refusal) => io::Error::other(*refusal),
         PeerAnswer::Removed(_) => io::Error::new(

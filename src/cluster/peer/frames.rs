@@ -1,4 +1,4 @@
-//! The framing between nodes: a fixed-size header followed by an opaque payload.
+//! Reads and writes the frames that nodes exchange. A frame is a fixed-size header followed by an opaque payload.
 //!
 //! The header is `[length u32][number u64][within_ms u32][kind u8]`, big-endian.
 
@@ -15,7 +15,7 @@ const HEADER_BYTES: usize = 17;
 
 /// The initial buffer size. The buffer grows with the bytes received, not with the announced
 /// length.
-const READ_BYTES: usize = 64 * 1024;
+const INITIAL_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) enum FrameKind {
     Call = 1,
     /// The response to the call with the same number.
     Answer = 2,
-    /// A Raft call, which has a separate memory budget.
+    /// A Raft call. The receiver has a separate memory budget for these, so that other calls cannot block them.
     Urgent = 3,
 }
 
@@ -34,7 +34,7 @@ pub(super) enum FrameKind {
 pub(super) struct FrameHeader {
     /// The payload length.
     pub(super) bytes: usize,
-    /// The call number, which increases on each connection.
+    /// The call number, which increases with each call on a connection.
     pub(super) number: u64,
     /// The caller's timeout. It is zero in an answer.
     pub(super) within: Duration,
@@ -73,12 +73,12 @@ impl FrameHeader {
         }
         let length = u32::try_from(self.bytes).map_err(io::Error::other)?;
         let within_ms = u32::try_from(self.within.as_millis()).unwrap_or(u32::MAX);
-        let mut head = [0; HEADER_BYTES];
-        head[..4].copy_from_slice(&length.to_be_bytes());
-        head[4..12].copy_from_slice(&self.number.to_be_bytes());
-        head[12..16].copy_from_slice(&within_ms.to_be_bytes());
-        head[16] = self.kind as u8;
-        Ok(head)
+        let mut header = [0; HEADER_BYTES];
+        header[..4].copy_from_slice(&length.to_be_bytes());
+        header[4..12].copy_from_slice(&self.number.to_be_bytes());
+        header[12..16].copy_from_slice(&within_ms.to_be_bytes());
+        header[16] = self.kind as u8;
+        Ok(header)
     }
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn read_body(
     bytes: usize,
     on_progress: impl Fn(),
 ) -> io::Result<Bytes> {
-    let mut body = BytesMut::with_capacity(bytes.min(READ_BYTES));
+    let mut body = BytesMut::with_capacity(bytes.min(INITIAL_BUFFER_BYTES));
     let mut rest = stream.take(bytes as u64);
     while body.len() < bytes {
         if rest.read_buf(&mut body).await? == 0 {
@@ -143,13 +143,13 @@ pub(super) async fn write(
     kind: FrameKind,
     body: &[u8],
 ) -> io::Result<()> {
-    let head = FrameHeader {
+    let header = FrameHeader {
         bytes: body.len(),
         number,
         within,
         kind,
     };
-    stream.write_all(&head.encode()?).await?;
+    stream.write_all(&header.encode()?).await?;
     stream.write_all(body).await?;
     stream.flush().await
 }
@@ -158,65 +158,67 @@ pub(super) async fn write(
 mod tests {
     use super::*;
 
-    async fn written(body: &[u8]) -> Vec<u8> {
+    async fn encode_frame(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         let within = Duration::from_millis(250);
         write(&mut out, 7, within, FrameKind::Call, body)
             .await
-            .expect("the frame is written");
+            .expect("the frame should be written");
         out
     }
 
     #[tokio::test]
     async fn frames_round_trip_and_their_encoding_is_stable() {
-        let bytes = written(b"body").await;
+        let bytes = encode_frame(b"body").await;
         assert_eq!(
             hex::encode(&bytes),
             "000000040000000000000007000000fa01626f6479"
         );
         let mut stream = bytes.as_slice();
-        let head = read_header(&mut stream, 4)
+        let header = read_header(&mut stream, 4)
             .await
-            .expect("a valid header")
-            .expect("a frame");
+            .expect("the header should be valid")
+            .expect("the stream should contain a frame");
         let expected = FrameHeader {
             bytes: 4,
             number: 7,
             within: Duration::from_millis(250),
             kind: FrameKind::Call,
         };
-        assert_eq!(head, expected);
-        let body = read_body(&mut stream, 4, || {}).await.expect("a full body");
+        assert_eq!(header, expected);
+        let body = read_body(&mut stream, 4, || {})
+            .await
+            .expect("the body should be complete");
         assert_eq!(body, &b"body"[..]);
         assert!(
             read_header(&mut stream, 4)
                 .await
-                .expect("the stream ends cleanly")
+                .expect("the stream should end cleanly")
                 .is_none()
         );
     }
 
     #[tokio::test]
     async fn truncated_malformed_and_oversize_frames_are_errors() {
-        let bytes = written(b"body").await;
+        let bytes = encode_frame(b"body").await;
         for end in 1..bytes.len() {
             let mut stream = &bytes[..end];
             let read = async {
-                let head = read_header(&mut stream, 4)
+                let header = read_header(&mut stream, 4)
                     .await?
                     .ok_or(FrameError::Malformed)?;
-                Ok::<_, FrameError>(read_body(&mut stream, head.bytes, || {}).await?)
+                Ok::<_, FrameError>(read_body(&mut stream, header.bytes, || {}).await?)
             };
             assert!(matches!(read.await, Err(FrameError::Io(_))), "{end}");
         }
         let too_large = read_header(&mut bytes.as_slice(), 3).await;
         assert!(matches!(too_large, Err(FrameError::Oversize(4))));
-        let mut nonsense = bytes;
-        nonsense[16] = 4;
-        let read = read_header(&mut nonsense.as_slice(), 4).await;
+        let mut unknown_kind = bytes;
+        unknown_kind[16] = 4;
+        let read = read_header(&mut unknown_kind.as_slice(), 4).await;
         assert!(matches!(read, Err(FrameError::Malformed)));
         let large = vec![0; FRAME_BYTES_MAX + 1];
-        let refused = write(
+        let result = write(
             &mut Vec::new(),
             1,
             Duration::ZERO,
@@ -225,7 +227,7 @@ mod tests {
         )
         .await;
         assert_eq!(
-            refused.expect_err("too large").kind(),
+            result.expect_err("the frame should be too large").kind(),
             io::ErrorKind::InvalidInput
         );
     }

@@ -1,4 +1,4 @@
-//! Authentication with a join token.
+//! Authenticates a new node by its join token, the credential that allows it to join the cluster.
 //!
 //! The joining node derives a key from the token's secret and uses it in the TLS handshake. It then
 //! proves possession of its own key by signing keying material exported from that session, so the
@@ -38,7 +38,7 @@ const P256_SPKI: [u8; 26] = [
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-/// The position of the algorithm identifier in that prefix.
+/// The position of the algorithm identifier in `P256_SPKI`.
 const P256_ALGORITHM: std::ops::Range<usize> = 4..23;
 
 /// The size of an uncompressed point.
@@ -57,10 +57,10 @@ impl NodeKey {
         let der = [&ED25519_PKCS8[..], &seed.finalize()].concat();
         let der = PrivatePkcs8KeyDer::from(der);
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
-        Self::of(&pair.map_err(KeyError::Make)?)
+        Self::from_key_pair(&pair.map_err(KeyError::Generate)?)
     }
 
-    /// Derives the key that all seeds share from `cluster.secret`.
+    /// Derives a key from `cluster.secret`. All nodes that are listed in `cluster.seeds` share this key.
     ///
     /// # Errors
     /// Fails only if the cryptographic library fails.
@@ -73,11 +73,12 @@ impl NodeKey {
         Ok(key)
     }
 
-    /// Returns the public key and a signature that proves its possession in this session.
+    /// Returns the public key and a signature that proves possession of the private key. The signature is valid only in
+    /// the TLS session that `channel` identifies.
     pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
         let wrong_type = || io::Error::other("the key of this node is not an ECDSA P-256 key");
-        let public = certified.key.public_key().ok_or_else(wrong_type)?;
+        let public_key = certified.key.public_key().ok_or_else(wrong_type)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
         let signer = certified
             .key
@@ -86,31 +87,33 @@ impl NodeKey {
         let signature = signer
             .sign(&proof_message(channel))
             .map_err(io::Error::other)?;
-        Ok((Bytes::copy_from_slice(&public), signature.into()))
+        Ok((Bytes::copy_from_slice(&public_key), signature.into()))
     }
 }
 
 /// Verifies a proof of key possession. Returns the key's hash if the proof is valid.
 pub(super) fn verify_proof(
-    public: &[u8],
+    public_key: &[u8],
     signature: &[u8],
     channel: &ChannelBinding,
 ) -> Option<KeyHash> {
-    let point = public.strip_prefix(&P256_SPKI)?;
+    let point = public_key.strip_prefix(&P256_SPKI)?;
     if point.len() != P256_POINT_BYTES {
         return None;
     }
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let mapping = provider.signature_verification_algorithms.mapping;
-    let wanted = SignatureScheme::ECDSA_NISTP256_SHA256;
-    let (_, algorithms) = mapping.iter().find(|(scheme, _)| *scheme == wanted)?;
+    let expected_scheme = SignatureScheme::ECDSA_NISTP256_SHA256;
+    let (_, algorithms) = mapping
+        .iter()
+        .find(|(scheme, _)| *scheme == expected_scheme)?;
     let algorithm = algorithms
         .iter()
         .find(|candidate| *candidate.public_key_alg_id() == P256_SPKI[P256_ALGORITHM])?;
     algorithm
         .verify_signature(point, &proof_message(channel), signature)
         .ok()?;
-    Some(Sha256::digest(public).into())
+    Some(Sha256::digest(public_key).into())
 }
 
 fn proof_message(channel: &ChannelBinding) -> Vec<u8> {
@@ -118,7 +121,7 @@ fn proof_message(channel: &ChannelBinding) -> Vec<u8> {
 }
 
 /// Exports the channel binding of a session after its handshake.
-pub(super) fn channel<Data>(
+pub(super) fn channel_binding<Data>(
     session: &rustls::ConnectionCommon<Data>,
 ) -> io::Result<ChannelBinding> {
     let exported = session.export_keying_material([0; 32], EXPORT_LABEL, None);
@@ -131,61 +134,67 @@ mod tests {
 
     const CHANNEL: ChannelBinding = [5; 32];
 
-    fn node() -> NodeKey {
-        let dir = tempfile::tempdir().expect("a directory");
-        NodeKey::load_or_generate(dir.path()).expect("a key")
+    fn new_node_key() -> NodeKey {
+        let dir = tempfile::tempdir().expect("a directory should be created");
+        NodeKey::load_or_generate(dir.path()).expect("the key should be created")
     }
 
     /// Stored tokens and nodes of other versions depend on this derivation.
     #[test]
     fn key_derivation_is_stable() {
         let hash = NodeKey::from_join_secret(&[7; 32])
-            .expect("a key")
+            .expect("the key should be created")
             .key_hash();
         assert_eq!(
             hex::encode(hash),
             "02930ac8c3aa6af8a92facd07d6927dd5ece440bff263e0f42960edfc1633811"
         );
         let other = NodeKey::from_join_secret(&[8; 32])
-            .expect("a key")
+            .expect("the key should be created")
             .key_hash();
         assert_ne!(hash, other);
     }
 
     #[test]
     fn a_proof_is_valid_only_for_its_key_and_session() {
-        let (one, two) = (node(), node());
-        let (public, signature) = one.prove(&CHANNEL).expect("a proof");
+        let (one, two) = (new_node_key(), new_node_key());
+        let (public_key, signature) = one.prove(&CHANNEL).expect("signing should succeed");
         assert_eq!(
-            verify_proof(&public, &signature, &CHANNEL),
+            verify_proof(&public_key, &signature, &CHANNEL),
             Some(one.key_hash())
         );
-        assert_eq!(verify_proof(&public, &signature, &[6; 32]), None);
-        let (other, _) = two.prove(&CHANNEL).expect("a proof");
+        assert_eq!(verify_proof(&public_key, &signature, &[6; 32]), None);
+        let (other, _) = two.prove(&CHANNEL).expect("signing should succeed");
         assert_eq!(verify_proof(&other, &signature, &CHANNEL), None);
     }
 
     #[test]
     fn truncated_altered_and_foreign_proofs_are_rejected() {
-        let (public, signature) = node().prove(&CHANNEL).expect("a proof");
-        for end in 0..public.len() {
+        let (public_key, signature) = new_node_key()
+            .prove(&CHANNEL)
+            .expect("signing should succeed");
+        for end in 0..public_key.len() {
             assert_eq!(
-                verify_proof(&public[..end], &signature, &CHANNEL),
+                verify_proof(&public_key[..end], &signature, &CHANNEL),
                 None,
                 "{end}"
             );
         }
-        for at in 0..public.len() {
-            let mut changed = public.to_vec();
-            changed[at] ^= 1;
-            assert_eq!(verify_proof(&changed, &signature, &CHANNEL), None, "{at}");
+        for index in 0..public_key.len() {
+            let mut changed = public_key.to_vec();
+            changed[index] ^= 1;
+            assert_eq!(
+                verify_proof(&changed, &signature, &CHANNEL),
+                None,
+                "{index}"
+            );
         }
-        let longer = [&public[..], &[0]].concat();
+        let longer = [&public_key[..], &[0]].concat();
         assert_eq!(verify_proof(&longer, &signature, &CHANNEL), None);
-        assert_eq!(verify_proof(&public, &[], &CHANNEL), None);
-        assert_eq!(verify_proof(&public, &signature[1..], &CHANNEL), None);
+        assert_eq!(verify_proof(&public_key, &[], &CHANNEL), None);
+        assert_eq!(verify_proof(&public_key, &signature[1..], &CHANNEL), None);
         // A key derived from a token cannot be a node key.
-        let bearer = NodeKey::from_join_secret(&[7; 32]).expect("a key");
-        bearer.prove(&CHANNEL).expect_err("no proof");
+        let token_key = NodeKey::from_join_secret(&[7; 32]).expect("the key should be created");
+        token_key.prove(&CHANNEL).expect_err("signing should fail");
     }
 }

@@ -45,36 +45,37 @@ pub enum KeyError {
     Damaged(#[source] rcgen::Error),
     /// Generating the key or its certificate failed.
     #[error("cannot generate a key for this node")]
-    Make(#[source] rcgen::Error),
+    Generate(#[source] rcgen::Error),
     /// TLS cannot use the key.
     #[error("cannot use the key of this node")]
-    Use(#[from] rustls::Error),
+    Unusable(#[from] rustls::Error),
 }
 
 impl NodeKey {
-    /// Loads the key from the data directory, or generates and stores one. Blocks.
+    /// Loads the key from the data directory, or generates and stores one. Blocks on file I/O.
     ///
     /// # Errors
     /// Fails if the file cannot be read or written, or is damaged. A damaged file is never
     /// replaced.
     pub fn load_or_generate(data_dir: &Path) -> Result<Self, KeyError> {
         let path = data_dir.join(KEY_FILE);
-        match read(&path) {
-            Ok(pem) => Self::of(&KeyPair::from_pem(&pem).map_err(KeyError::Damaged)?),
+        match read_key_file(&path) {
+            Ok(pem) => Self::from_key_pair(&KeyPair::from_pem(&pem).map_err(KeyError::Damaged)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let pair = KeyPair::generate().map_err(KeyError::Make)?;
-                replace(&path, pair.serialize_pem().as_bytes())?;
-                Self::of(&pair)
+                let pair = KeyPair::generate().map_err(KeyError::Generate)?;
+                replace_file(&path, pair.serialize_pem().as_bytes())?;
+                Self::from_key_pair(&pair)
             }
             Err(error) => Err(error.into()),
         }
     }
 
-    pub(super) fn of(pair: &KeyPair) -> Result<Self, KeyError> {
+    /// Creates a node key with a self-signed certificate for `pair`.
+    pub(super) fn from_key_pair(pair: &KeyPair) -> Result<Self, KeyError> {
         let params = CertificateParams::new(vec!["ampora-node".to_owned()]);
         let signed = params.and_then(|params| params.self_signed(pair));
-        let certificate = CertificateDer::from(signed.map_err(KeyError::Make)?);
-        let hash = hash_of(&certificate)?;
+        let certificate = CertificateDer::from(signed.map_err(KeyError::Generate)?);
+        let hash = public_key_hash(&certificate)?;
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(pair.serialize_der()));
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let certified = CertifiedKey::from_der(vec![certificate], key, &provider)?;
@@ -97,21 +98,21 @@ impl NodeKey {
 }
 
 /// Returns the hash of the certificate's public key.
-pub(super) fn hash_of(certificate: &CertificateDer<'_>) -> Result<KeyHash, rustls::Error> {
+pub(super) fn public_key_hash(certificate: &CertificateDer<'_>) -> Result<KeyHash, rustls::Error> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|_| rustls::Error::InvalidCertificate(rustls::CertificateError::BadEncoding))?;
     Ok(Sha256::digest(parsed.public_key().raw).into())
 }
 
-fn read(path: &Path) -> io::Result<String> {
+fn read_key_file(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     let file = std::fs::File::open(path)?;
     io::Read::read_to_string(&mut io::Read::take(file, FILE_BYTES_MAX), &mut text)?;
     Ok(text)
 }
 
-/// Replaces a file atomically and durably. Only its owner can read it.
-pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Replaces a file atomically and durably. Only the owner of the new file can read it.
+pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
     // A leftover temporary file may have other permissions.
     match std::fs::remove_file(&temporary) {
@@ -142,34 +143,38 @@ mod tests {
 
     #[test]
     fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let generated = NodeKey::load_or_generate(dir.path()).expect("a new key");
-        let again = NodeKey::load_or_generate(dir.path()).expect("the stored key");
-        assert_eq!(generated.key_hash(), again.key_hash());
+        let dir = tempfile::tempdir().expect("a directory should be created");
+        let generated = NodeKey::load_or_generate(dir.path()).expect("a key should be generated");
+        let reloaded = NodeKey::load_or_generate(dir.path()).expect("the stored key should load");
+        assert_eq!(generated.key_hash(), reloaded.key_hash());
         let path = dir.path().join(KEY_FILE);
         let mode = std::fs::metadata(&path)
-            .expect("a file")
+            .expect("the key file should exist")
             .permissions()
             .mode();
         assert_eq!(mode & 0o777, 0o600);
         let names: Vec<_> = std::fs::read_dir(dir.path())
-            .expect("a directory")
+            .expect("the directory should be readable")
             .collect();
         assert_eq!(names.len(), 1, "{names:?}");
-        let pair = KeyPair::from_pem(&read(&path).expect("a file")).expect("a key");
+        let pair = KeyPair::from_pem(&read_key_file(&path).expect("the key file should exist"))
+            .expect("the key should parse");
         let expected: KeyHash = Sha256::digest(pair.subject_public_key_info()).into();
         assert_eq!(generated.key_hash(), expected);
     }
 
     #[test]
     fn a_damaged_key_is_reported_and_not_replaced() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory should be created");
         let path = dir.path().join(KEY_FILE);
         for damaged in ["", "-----BEGIN PRIVATE KEY-----\nAAAA\n"] {
-            std::fs::write(&path, damaged).expect("written");
-            let refused = NodeKey::load_or_generate(dir.path()).expect_err("no key");
-            assert!(refused.to_string().contains(KEY_FILE), "{refused}");
-            assert_eq!(std::fs::read_to_string(&path).expect("a file"), damaged);
+            std::fs::write(&path, damaged).expect("the file should be writable");
+            let error = NodeKey::load_or_generate(dir.path()).expect_err("loading should fail");
+            assert!(error.to_string().contains(KEY_FILE), "{error}");
+            assert_eq!(
+                std::fs::read_to_string(&path).expect("the key file should exist"),
+                damaged
+            );
         }
     }
 }

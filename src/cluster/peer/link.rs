@@ -1,4 +1,4 @@
-//! The connection to one peer for one lane, opened on demand and reopened with backoff.
+//! An outgoing connection to one peer for one lane (a class of calls), opened on demand and reopened with backoff.
 //!
 //! Calls are multiplexed. When the connection closes, all pending calls fail immediately.
 
@@ -26,7 +26,7 @@ use super::frames::{self, FRAME_BYTES_MAX, FrameKind};
 use super::key::{KeyHash, NodeKey};
 use super::listener::WRITE_TIMEOUT;
 use super::outages::{OutageWatch, Outages};
-use super::serve::{BUDGET_UNIT_BYTES, IN_FLIGHT_MAX, units};
+use super::serve::{BUDGET_UNIT_BYTES, IN_FLIGHT_MAX, permits_for};
 use super::trust::{client_settings, peer_key, server_name};
 use crate::clock::SystemClock;
 use crate::entropy::Entropy;
@@ -34,10 +34,10 @@ use crate::net::limits::WriteTimeout;
 use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of queued calls.
-const QUEUED_MAX: usize = 64;
+const QUEUED_CALLS_MAX: usize = 64;
 
 /// The maximum total size of queued calls.
-const WAITING_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
+const QUEUED_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
 /// The time limit for connecting, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,12 +49,12 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// An idle connection is closed after this time, which is shorter than the server's timeout.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The minimum time without incoming bytes before a connection is closed, even if calls have shorter timeouts.
+/// A peer must be silent for at least this long before its connection is closed, even if calls time out sooner.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
-/// The error kind of a call that was not sent. After any other error, it may have been processed.
+/// The error kind of a call that was not sent. After any other error, the peer may have processed the call.
 pub(super) const UNSENT: io::ErrorKind = io::ErrorKind::NotConnected;
 
 /// The peer rejected this node's key in the handshake.
@@ -62,8 +62,7 @@ pub(super) const UNSENT: io::ErrorKind = io::ErrorKind::NotConnected;
 #[error("the peer rejects this key: it belongs to neither a member nor a known join token")]
 pub struct KeyRejected;
 
-/// A class of calls. Each lane has its own connection, so that urgent calls never queue behind
-/// others.
+/// A class of calls. Each lane has its own connection, so that urgent calls never queue behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     /// Elections and replication, which wait only for the disk.
@@ -126,17 +125,17 @@ impl PeerLink {
         lane: Lane,
         context: LinkContext,
     ) -> (Self, impl Future<Output = ()> + Send) {
-        let (calls, queued) = mpsc::channel(QUEUED_MAX);
+        let (calls, queued) = mpsc::channel(QUEUED_CALLS_MAX);
         let timed_out = Arc::new(Notify::new());
         let link = Self {
             calls,
-            bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX / BUDGET_UNIT_BYTES)),
+            bytes: Arc::new(Semaphore::new(QUEUED_BYTES_MAX / BUDGET_UNIT_BYTES)),
             timed_out: timed_out.clone(),
         };
-        // Only this lane is in constant use on a leader or candidate.
+        // Outages are tracked on the Raft lane, the only one that a leader or candidate uses constantly.
         let is_watched = lane == Lane::Raft;
         let watch = is_watched.then(|| OutageWatch::new(node, context.outages.clone()));
-        let runner = LinkDriver {
+        let driver = LinkDriver {
             node,
             lane,
             context,
@@ -145,7 +144,7 @@ impl PeerLink {
             deferred: None,
             watch,
         };
-        (link, runner.run(queued))
+        (link, driver.run(queued))
     }
 
     /// Returns whether the link's task has ended.
@@ -153,15 +152,15 @@ impl PeerLink {
         self.calls.is_closed()
     }
 
-    /// Sends a call and waits for its response. `within` includes the time in the queue.
+    /// Sends a call and waits for its response. The time limit `within` includes the time in the queue.
     pub(super) async fn request(&self, body: Vec<u8>, within: Duration) -> io::Result<Bytes> {
         if body.len() > FRAME_BYTES_MAX {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let (answer, answered) = oneshot::channel();
+        let (answer, answer_rx) = oneshot::channel();
         let round_trip = async {
             let bytes = self.bytes.clone();
-            let bytes = bytes.acquire_many_owned(units(body.len())).await;
+            let bytes = bytes.acquire_many_owned(permits_for(body.len())).await;
             let outgoing = QueuedCall {
                 body,
                 within,
@@ -170,7 +169,7 @@ impl PeerLink {
             };
             let sent = self.calls.send(outgoing).await;
             sent.map_err(|_| io::Error::from(UNSENT))?;
-            answered.await.map_err(io::Error::other)?
+            answer_rx.await.map_err(io::Error::other)?
         };
         timeout(within, round_trip).await.unwrap_or_else(|_| {
             self.timed_out.notify_one();
@@ -210,7 +209,7 @@ impl LinkDriver {
                     let connection = LinkConnection::new(endpoint, self.watch.clone());
                     let ended = self.run_connection(&connection, stream, &mut calls).await;
                     let why = ended.err().map(explain_tls_error);
-                    connection.end(why.as_ref());
+                    connection.fail_pending(why.as_ref());
                     if connection.received.load(Ordering::Relaxed) > 0 {
                         self.failures = 0;
                         continue;
@@ -236,7 +235,7 @@ impl LinkDriver {
         }
     }
 
-    /// Connects to the peer. After a failure, new calls fail instead of waiting for the attempt.
+    /// Connects to the peer. If the previous attempt failed, new calls fail instead of waiting for this attempt.
     async fn connect(
         &self,
         calls: &mut mpsc::Receiver<QueuedCall>,
@@ -273,7 +272,7 @@ impl LinkDriver {
                 let slot = connection.slots.clone().acquire_owned().await;
                 let slot = slot.map_err(io::Error::other)?;
                 if deferred.is_none() {
-                    *deferred = match timeout(IDLE, calls.recv()).await {
+                    *deferred = match timeout(IDLE_TIMEOUT, calls.recv()).await {
                         Ok(Some(call)) => Some(call),
                         Ok(None) => return Ok(()),
                         Err(_) if connection.pending.lock().is_empty() => return Ok(()),
@@ -295,7 +294,7 @@ impl LinkDriver {
         tokio::select! {
             ended = writing => ended,
             ended = connection.read_responses(&mut incoming) => ended,
-            ended = connection.watch(&self.timed_out) => ended,
+            ended = connection.detect_silence(&self.timed_out) => ended,
         }
     }
 }
@@ -307,7 +306,7 @@ struct LinkConnection {
     pending: Mutex<BTreeMap<u64, PendingCall>>,
     /// The boot time in milliseconds at which bytes last arrived, or 0 if none have.
     received: AtomicU64,
-    /// Notified of the first response.
+    /// The outage tracker, which is notified when the first response arrives.
     watch: Option<OutageWatch>,
 }
 
@@ -379,7 +378,7 @@ impl LinkConnection {
 
     /// Fails when the peer has been silent for the whole timeout of a call. A live peer always
     /// responds in time, at least with a refusal.
-    async fn watch(&self, timed_out: &Notify) -> io::Result<()> {
+    async fn detect_silence(&self, timed_out: &Notify) -> io::Result<()> {
         loop {
             timed_out.notified().await;
             let (now_ms, received_ms) =
@@ -396,7 +395,7 @@ impl LinkConnection {
     }
 
     /// Fails all pending calls with an error that marks them as possibly processed.
-    fn end(&self, why: Option<&io::Error>) {
+    fn fail_pending(&self, why: Option<&io::Error>) {
         let aborted = io::ErrorKind::ConnectionAborted;
         let kind = why.map_or(aborted, io::Error::kind);
         let kind = if kind == UNSENT { aborted } else { kind };
@@ -451,7 +450,7 @@ pub(super) async fn connect(
     timeout(CONNECT_TIMEOUT, connecting).await?
 }
 
-/// Exponential backoff with jitter: between half and all of the nominal delay.
+/// Returns an exponential backoff with jitter: between half and all of the nominal delay.
 fn backoff(failures: u32, random: u64) -> Duration {
     let doublings = failures.saturating_sub(1).min(10);
     let nominal = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
@@ -484,8 +483,8 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_a_second_with_jitter() {
         let bounds = |failures| {
-            let one = |random| u64::try_from(backoff(failures, random).as_millis()).expect("short");
-            (one(0), one(u64::MAX).max(one(500)).max(one(25)))
+            let delay = |random| u64::try_from(backoff(failures, random).as_millis()).unwrap();
+            (delay(0), delay(u64::MAX).max(delay(500)).max(delay(25)))
         };
         assert_eq!(bounds(1), (25, 50));
         assert_eq!(backoff(2, 50), Duration::from_millis(100));

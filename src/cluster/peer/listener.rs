@@ -1,4 +1,4 @@
-//! The peer listener: authenticates connections by key and limits their number.
+//! Accepts connections from other nodes, authenticates them by their public keys, and limits their number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::calls::{PeerHandler, RemovalNotice};
 use super::frames::FRAME_BYTES_MAX;
-use super::join_proof::{ChannelBinding, channel};
+use super::join_proof::{ChannelBinding, channel_binding};
 use super::key::{KeyHash, NodeKey};
 use super::serve::{CallMemory, SMALL_BYTES, ServeContext, serve};
 use super::trust::{PeerIdentity, REGION_PROTOCOL, TrustedKeys, peer_key, server_settings};
@@ -36,8 +36,10 @@ const CONNECTIONS_MAX: usize = 256;
 /// The limit per address for connections that have not presented a member's key.
 const PER_ADDRESS_MAX: usize = 16;
 
-/// The connection limit per member: four lanes, twice during reconnects, and two spare. Above it,
-/// the oldest connection is closed, since it may be half-open.
+/// The connection limit per member: one for each of the four lanes (classes of calls), as many again during reconnects,
+/// and two spare.
+///
+/// Above the limit, the oldest connection is closed, since it may be half-open.
 const PER_MEMBER_MAX: usize = 10;
 
 /// The connection limit for non-members: joining and removed nodes.
@@ -54,8 +56,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed if a write makes no progress for this long.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a refused connection is read, so that the refusal is not lost in a reset.
-const LINGER: Duration = Duration::from_secs(1);
+/// How long the listener keeps reading from a refused connection, so that a TCP reset does not discard the refusal.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of bytes to read from a refused connection.
 const LINGER_BYTES_MAX: u64 = 256 * 1024;
@@ -111,12 +113,12 @@ impl PeerListener {
             per_address: Mutex::default(),
             per_key: Mutex::default(),
         });
-        let failed = |error: &io::Error| {
+        let log_accept_error = |error: &io::Error| {
             tracing::warn!(%error, "the peer listener cannot accept a connection");
         };
-        let connections = tasks.clone();
-        net::accept(listener, tasks, failed, move |stream, peer| {
-            on_accept(&state, stream, peer, &connections);
+        let connection_tasks = tasks.clone();
+        net::accept(listener, tasks, log_accept_error, move |stream, peer| {
+            on_accept(&state, stream, peer, &connection_tasks);
         });
         Ok(address)
     }
@@ -124,7 +126,7 @@ impl PeerListener {
 
 /// Spawns a task for a new connection if the limits allow it.
 fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
-    let Some(address_permit) = AddressPermit::of(state, peer.ip()) else {
+    let Some(address_permit) = AddressPermit::try_acquire(state, peer.ip()) else {
         return PeerRejection::Overloaded.count();
     };
     let Some(slot) = state.slots.take() else {
@@ -155,9 +157,9 @@ struct PeerCredentials {
 }
 
 impl PeerCredentials {
-    fn of(stream: &TlsStream<WriteTimeout<TcpStream>>) -> Option<Self> {
+    fn from_stream(stream: &TlsStream<WriteTimeout<TcpStream>>) -> Option<Self> {
         let session = stream.get_ref().1;
-        let (key, channel) = (peer_key(session)?, channel(session).ok()?);
+        let (key, channel) = (peer_key(session)?, channel_binding(session).ok()?);
         Some(Self { key, channel })
     }
 }
@@ -176,7 +178,7 @@ async fn handshake(
         return None;
     };
     match result {
-        Ok(stream) => match PeerCredentials::of(&stream) {
+        Ok(stream) => match PeerCredentials::from_stream(&stream) {
             Some(credentials) => Some((stream, credentials)),
             None => {
                 PeerRejection::Handshake.count();
@@ -185,8 +187,8 @@ async fn handshake(
         },
         Err((error, mut stream)) => {
             let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-            let (refused, why) = classify_error(inner);
-            refused.count();
+            let (rejection, why) = classify_error(inner);
+            rejection.count();
             if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
                 tracing::warn!(
                     peer.address = %peer,
@@ -225,7 +227,7 @@ async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     drop(stream.shutdown().await);
     let mut rest = stream.take(LINGER_BYTES_MAX);
     let mut discard = tokio::io::sink();
-    drop(timeout(LINGER, tokio::io::copy(&mut rest, &mut discard)).await);
+    drop(timeout(LINGER_TIMEOUT, tokio::io::copy(&mut rest, &mut discard)).await);
 }
 
 /// Serves a connection with the limits that apply to its key.
@@ -251,7 +253,7 @@ async fn serve_caller(
         frame_bytes_max,
         calls_max,
     };
-    let ended = match state.trust.caller(&key) {
+    let ended = match state.trust.identify(&key) {
         None => return PeerRejection::Key.count(),
         Some(caller @ (PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_))) => {
             let Ok(_permit) = state.non_members.try_acquire() else {
@@ -269,9 +271,9 @@ async fn serve_caller(
             if key == state.own_key {
                 log_duplicate(state, peer);
             }
-            // Unauthenticated connections must not evict a member.
+            // Mark the slot as busy, so that unauthenticated connections cannot evict a member's connection.
             slot.begin_request();
-            let permit = KeyPermit::take(state, key);
+            let permit = KeyPermit::acquire(state, key);
             let context = context(FRAME_BYTES_MAX, u64::MAX);
             tokio::select! {
                 ended = serve(stream, &context) => ended,
@@ -295,7 +297,7 @@ async fn serve_region(
     let Some(serving) = handler.map(|handler| handler.serve(stream, key, peer)) else {
         return PeerRejection::Key.count();
     };
-    let permit = KeyPermit::take(state, key);
+    let permit = KeyPermit::acquire(state, key);
     permit.ended.run_until_cancelled(serving).await;
 }
 
@@ -330,7 +332,8 @@ struct AddressPermit {
 }
 
 impl AddressPermit {
-    fn of(state: &Arc<PeerListenerState>, address: IpAddr) -> Option<Self> {
+    /// Registers a connection, or returns `None` if the address has reached its limit.
+    fn try_acquire(state: &Arc<PeerListenerState>, address: IpAddr) -> Option<Self> {
         let address = address.to_canonical();
         let mut per_address = state.per_address.lock();
         let count = per_address.entry(address).or_default();
@@ -361,11 +364,13 @@ impl Drop for AddressPermit {
 struct KeyPermit {
     state: Arc<PeerListenerState>,
     key: KeyHash,
+    /// Cancelled when the connection ends or must make room for a newer one.
     ended: CancellationToken,
 }
 
 impl KeyPermit {
-    fn take(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
+    /// Registers a connection. If the key has reached its limit, its oldest connection is closed.
+    fn acquire(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
         let ended = CancellationToken::new();
         let mut per_key = state.per_key.lock();
         let permits = per_key.entry(key).or_default();

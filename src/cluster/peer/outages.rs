@@ -13,11 +13,11 @@ use super::address_book::AddressBook;
 use crate::clock::SystemClock;
 
 /// An outage is logged once it has lasted this long, which is longer than the restart of a node.
-const LOGGED_AFTER: Duration = Duration::from_secs(5);
+const LOG_THRESHOLD: Duration = Duration::from_secs(5);
 
-/// A failure after a longer gap between attempts starts a new outage, because the peer may have
-/// been up in between.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
+/// If two attempts are further apart than this, the second failure starts a new outage, because the peer may have been
+/// up in between.
+const ATTEMPT_GAP_MAX: Duration = Duration::from_secs(15);
 
 /// Records the outages of one node, and logs them.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ pub(super) struct Outages {
     nodes: Arc<Mutex<BTreeMap<NodeId, Outage>>>,
 }
 
-/// One outage, in milliseconds of boot time.
+/// One outage of a peer. Times are milliseconds since this machine booted.
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since_ms: u64,
@@ -74,22 +74,22 @@ struct Outage {
 }
 
 impl Outages {
-    /// Records a failed attempt. Returns the duration of the outage when it should be logged, which
-    /// happens once.
+    /// Records a failed attempt. Returns the duration of the outage if it should be logged now, which is the case only
+    /// once per outage.
     fn failed(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let mut nodes = self.nodes.lock();
-        let fresh = Outage {
+        let new_outage = Outage {
             since_ms: now_ms,
             last_attempt_ms: now_ms,
             is_logged: false,
         };
-        let outage = nodes.entry(node).or_insert(fresh);
-        if elapsed(outage.last_attempt_ms, now_ms) > FORGOTTEN_AFTER {
-            *outage = fresh;
+        let outage = nodes.entry(node).or_insert(new_outage);
+        if elapsed(outage.last_attempt_ms, now_ms) > ATTEMPT_GAP_MAX {
+            *outage = new_outage;
         }
         outage.last_attempt_ms = now_ms;
         let duration = elapsed(outage.since_ms, now_ms);
-        if outage.is_logged || duration < LOGGED_AFTER {
+        if outage.is_logged || duration < LOG_THRESHOLD {
             return None;
         }
         outage.is_logged = true;
@@ -107,7 +107,7 @@ impl Outages {
         let nodes = self.nodes.lock();
         let recent = nodes
             .iter()
-            .filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= FORGOTTEN_AFTER);
+            .filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= ATTEMPT_GAP_MAX);
         recent.map(|(node, _)| *node).collect()
     }
 
@@ -130,10 +130,11 @@ mod tests {
     #[test]
     fn an_outage_is_logged_once_and_so_is_its_end() {
         let outages = Outages::default();
-        let lines: Vec<_> = (0..600)
+        // An attempt fails every 100 ms for one minute.
+        let logged_durations: Vec<_> = (0..600)
             .filter_map(|attempt| outages.failed(NODE, 1_000 + attempt * 100))
             .collect();
-        assert_eq!(lines, [LOGGED_AFTER]);
+        assert_eq!(logged_durations, [LOG_THRESHOLD]);
         assert_eq!(outages.unreachable(61_000), [NODE].into());
         assert_eq!(
             outages.answered(NODE, 61_000),

@@ -1,4 +1,5 @@
-//! The TLS connections of other clusters, which share the peer listener under their own protocol name.
+//! TLS connections to and from regions, which are other Ampora clusters. They use the same listener as the members of
+//! this cluster, but a different ALPN protocol name.
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,7 +31,7 @@ pub trait RegionHandler: Send + Sync + 'static {
 /// Connects to a node of another cluster that has one of the `expected` keys. The caller must apply a timeout.
 ///
 /// # Errors
-/// Fails if the node is unreachable, has another key, or does not accept `key`.
+/// Fails if the node is unreachable, presents an unexpected key, or does not accept `key`.
 pub async fn connect_region(
     address: &str,
     key: &NodeKey,

@@ -21,13 +21,14 @@ use super::key::KeyHash;
 use super::trust::{PeerIdentity, TrustedKeys};
 use crate::telemetry::peers::PeerRejection;
 
-/// The maximum number of concurrent calls per connection. Further calls stay unread.
+/// The maximum number of concurrent calls per connection. Further calls are not read until a running call completes.
 pub(super) const IN_FLIGHT_MAX: usize = 64;
 
 /// Frames up to this size do not count against the memory budget.
 pub(super) const SMALL_BYTES: usize = 64 * 1024;
 
-/// The listener's memory budget for large frames and requested bodies.
+/// The listener's memory budget for large frames and for the bodies (large reports or configurations) that peers
+/// request.
 const BUFFERED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The separate memory budget for large Raft frames.
@@ -36,14 +37,15 @@ const BUFFERED_URGENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The number of bytes that one semaphore permit represents.
 pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
 
-/// The maximum timeout of a call. The last chunk of a snapshot is answered only after installation.
+/// The maximum timeout of a call. It is long because the last chunk of a snapshot is answered only after the whole
+/// snapshot has been installed.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
-/// The time limit for a payload, counted from its header.
+/// The time limit for a payload, counted from the arrival of its header.
 const PAYLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection is closed after this long without calls. The client normally closes it earlier.
-const IDLE: Duration = Duration::from_secs(90);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The identity, handler and limits of one connection.
 pub(super) struct ServeContext {
@@ -81,7 +83,7 @@ impl CallMemory {
             FrameKind::Urgent => &self.urgent,
             FrameKind::Call | FrameKind::Answer => &self.calls,
         };
-        let permit = budget.clone().acquire_many_owned(units(bytes)).await;
+        let permit = budget.clone().acquire_many_owned(permits_for(bytes)).await;
         permit.map_err(io::Error::other)
     }
 }
@@ -91,11 +93,11 @@ struct IncomingCall {
     number: u64,
     within: Duration,
     authorized: Result<(PeerIdentity, PeerCall), CallRefusal>,
-    permits: Permits,
+    permits: CallPermits,
 }
 
 /// The permits that a call holds until its response is written.
-struct Permits {
+struct CallPermits {
     _slot: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,
     _answer: Option<OwnedSemaphorePermit>,
@@ -105,11 +107,11 @@ struct Permits {
 struct CompletedCall {
     number: u64,
     answer: Vec<u8>,
-    _permits: Permits,
+    _permits: CallPermits,
 }
 
 /// Returns the number of permits needed for `bytes`.
-pub(super) fn units(bytes: usize) -> u32 {
+pub(super) fn permits_for(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
@@ -128,19 +130,19 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
         }
         Ok(())
     };
-    let working = async {
+    let handling = async {
         run_calls(context, jobs, done_tx).await;
         Ok(())
     };
     // Closing the connection cancels its calls.
     tokio::select! {
-        ended = read(&mut incoming, context, jobs_tx) => ended,
-        ended = async { tokio::try_join!(working, writing) } => ended.map(|((), ())| ()),
+        ended = read_calls(&mut incoming, context, jobs_tx) => ended,
+        ended = async { tokio::try_join!(handling, writing) } => ended.map(|((), ())| ()),
     }
 }
 
 /// Reads calls until the peer closes the connection.
-async fn read(
+async fn read_calls(
     stream: &mut (impl AsyncRead + Unpin),
     context: &ServeContext,
     jobs: mpsc::Sender<IncomingCall>,
@@ -150,20 +152,21 @@ async fn read(
     for _ in 0..context.calls_max {
         let slot = slots.clone().acquire_owned().await;
         let slot = slot.map_err(io::Error::other)?;
+        // The connection is idle if the only slot in use is the one reserved above for the next call.
         let is_idle = || slots.available_permits() == IN_FLIGHT_MAX - 1;
-        let Some(head) = next_header(stream, context.frame_bytes_max, is_idle).await? else {
+        let Some(header) = next_header(stream, context.frame_bytes_max, is_idle).await? else {
             return Ok(());
         };
-        if head.kind == FrameKind::Answer {
+        if header.kind == FrameKind::Answer {
             PeerRejection::Unsolicited.count();
             return Err(protocol_error("received a response instead of a call"));
         }
-        if head.number <= last_number {
+        if header.number <= last_number {
             PeerRejection::Replayed.count();
             return Err(protocol_error("the call number was already used"));
         }
-        last_number = head.number;
-        let job = timeout(PAYLOAD_TIMEOUT, read_call(stream, context, &head, slot)).await??;
+        last_number = header.number;
+        let job = timeout(PAYLOAD_TIMEOUT, read_call(stream, context, &header, slot)).await??;
         if jobs.send(job).await.is_err() {
             return Ok(());
         }
@@ -181,8 +184,8 @@ async fn next_header(
 ) -> io::Result<Option<FrameHeader>> {
     let mut reading = pin!(frames::read_header(stream, bytes_max));
     loop {
-        match timeout(IDLE, reading.as_mut()).await {
-            Ok(read) => return read.map_err(refuse_frame),
+        match timeout(IDLE_TIMEOUT, reading.as_mut()).await {
+            Ok(read) => return read.map_err(count_frame_error),
             Err(_) if is_idle() => return Ok(None),
             Err(_) => {}
         }
@@ -193,20 +196,21 @@ async fn next_header(
 async fn read_call(
     stream: &mut (impl AsyncRead + Unpin),
     context: &ServeContext,
-    head: &FrameHeader,
+    header: &FrameHeader,
     slot: OwnedSemaphorePermit,
 ) -> io::Result<IncomingCall> {
-    let bytes = match head.bytes {
+    let bytes = match header.bytes {
         ..=SMALL_BYTES => None,
-        bytes => Some(context.memory.take(head.kind, bytes).await?),
+        bytes => Some(context.memory.take(header.kind, bytes).await?),
     };
-    let body = frames::read_body(stream, head.bytes, || {}).await?;
+    let body = frames::read_body(stream, header.bytes, || {}).await?;
     // Membership can change while a connection is open.
-    let Some(caller) = context.trust.caller(&context.key) else {
+    let Some(caller) = context.trust.identify(&context.key) else {
         PeerRejection::Key.count();
         return Err(io::ErrorKind::PermissionDenied.into());
     };
     let authorized = authorize(caller, &body);
+    // These calls can have large responses, so reserve memory for the largest possible frame.
     let answer_permit = match &authorized {
         Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
             context
@@ -217,10 +221,10 @@ async fn read_call(
         Ok(_) | Err(_) => None,
     };
     Ok(IncomingCall {
-        number: head.number,
-        within: head.within.min(CALL_TIMEOUT_MAX),
+        number: header.number,
+        within: header.within.min(CALL_TIMEOUT_MAX),
         authorized: authorized.map(|call| (caller, call.1)),
-        permits: Permits {
+        permits: CallPermits {
             _slot: slot,
             _bytes: bytes,
             _answer: answer_permit,
@@ -228,6 +232,7 @@ async fn read_call(
     })
 }
 
+/// Decodes a call, and checks that the caller may make it and that it is within the size limits.
 fn authorize(caller: PeerIdentity, body: &Bytes) -> Result<(PeerIdentity, PeerCall), CallRefusal> {
     let Ok(call) = decode_message::<PeerCall>(EnvelopeKind::PeerCall, body) else {
         PeerRejection::Malformed.count();
@@ -239,7 +244,7 @@ fn authorize(caller: PeerIdentity, body: &Bytes) -> Result<(PeerIdentity, PeerCa
             Err(CallRefusal::NotAMember)
         }
         PeerIdentity::TokenHolder(_) | PeerIdentity::Member(_) | PeerIdentity::Removed(_)
-            if !call.is_bounded() =>
+            if !call.is_within_limits() =>
         {
             PeerRejection::Oversize.count();
             Err(CallRefusal::TooLarge)
@@ -341,7 +346,7 @@ async fn handle_join(context: &ServeContext, token: KeyHash, join: JoinRequest) 
     }
 }
 
-fn refuse_frame(error: FrameError) -> io::Error {
+fn count_frame_error(error: FrameError) -> io::Error {
     match &error {
         FrameError::Oversize(_) => PeerRejection::Oversize.count(),
         FrameError::Malformed => PeerRejection::Malformed.count(),

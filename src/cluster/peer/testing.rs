@@ -24,21 +24,23 @@ use crate::tasks::Tasks;
 pub(super) const LONG: Duration = Duration::from_secs(25);
 
 /// Waits until the value satisfies the predicate.
-pub(super) async fn until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
+pub(super) async fn wait_until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
-    let seen = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
-    seen.expect("no timeout").expect("the sender exists");
+    let result = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
+    result
+        .expect("the condition should hold in time")
+        .expect("the sender should exist");
 }
 
-/// Answers calls of other nodes.
+/// A handler that records the calls of other nodes and returns canned responses.
 #[derive(Debug)]
 pub(super) struct FakeHandler {
     node: NodeId,
     /// The number of forwarded polls received.
-    pub(super) began: watch::Sender<usize>,
+    pub(super) polls: watch::Sender<usize>,
     /// The number of bodies requested.
     pub(super) bodies: watch::Sender<usize>,
-    /// Each poll with the body `wait` consumes one permit.
+    /// A poll with the body `wait` blocks until it can take a permit from this semaphore.
     pub(super) gate: Semaphore,
     /// The last caller.
     pub(super) caller: watch::Sender<Option<PeerIdentity>>,
@@ -50,7 +52,7 @@ impl FakeHandler {
     fn new(node: NodeId) -> Self {
         Self {
             node,
-            began: watch::Sender::new(0),
+            polls: watch::Sender::new(0),
             bodies: watch::Sender::new(0),
             gate: Semaphore::new(0),
             caller: watch::Sender::new(None),
@@ -63,28 +65,28 @@ impl FakeHandler {
     }
 }
 
-/// Returns a Raft request that waits for the log.
+/// Returns a Raft request that a real node answers only after a commit.
 pub(super) fn read_index() -> RaftRequest {
-    serde_json::from_value(json!("ReadIndex")).expect("a request")
+    serde_json::from_value(json!("ReadIndex")).expect("the request should parse")
 }
 
 /// Returns a Raft request that is answered immediately.
 pub(super) fn vote() -> RaftRequest {
     let vote = json!({"leader_id": {"term": 1, "node_id": 1}, "committed": false});
     let request = json!({"Vote": {"vote": vote, "last_log_id": null, "leader_transfer": false}});
-    serde_json::from_value(request).expect("a request")
+    serde_json::from_value(request).expect("the request should parse")
 }
 
 /// Returns a Raft response.
 pub(super) fn response(index: u64) -> RaftResponse {
-    serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("a response")
+    serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("the response should parse")
 }
 
 /// The size of the largest body.
 pub(super) const LARGE_BYTES: usize = 8 * 1024 * 1024;
 
 /// The hash of a body that exceeds the frame limit.
-pub(super) const TOO_LARGE: BodyHash = BodyHash([9; 32]);
+pub(super) const OVERSIZE_HASH: BodyHash = BodyHash([9; 32]);
 
 impl PeerHandler for FakeHandler {
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
@@ -113,9 +115,13 @@ impl PeerHandler for FakeHandler {
     fn exchange(&self, from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         self.record_caller(from);
         async move {
-            self.began.send_modify(|began| *began += 1);
+            self.polls.send_modify(|polls| *polls += 1);
             if exchange.body == b"wait"[..] {
-                self.gate.acquire().await.expect("the gate exists").forget();
+                self.gate
+                    .acquire()
+                    .await
+                    .expect("the gate should be open")
+                    .forget();
             }
             ForwardedReply {
                 status: 200,
@@ -132,13 +138,13 @@ impl PeerHandler for FakeHandler {
         uids: Vec<InstanceUid>,
     ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         self.record_caller(from);
-        let seen = uids.iter().map(|uid| {
+        let activities = uids.iter().map(|uid| {
             (!uid.is_nil()).then_some(AgentActivity {
                 seen_wall_ms: 5,
                 silent_ms: 6,
             })
         });
-        std::future::ready(seen.collect()).boxed()
+        std::future::ready(activities.collect()).boxed()
     }
 
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>> {
@@ -146,7 +152,7 @@ impl PeerHandler for FakeHandler {
         self.bodies.send_modify(|bodies| *bodies += 1);
         let bytes = match hash {
             BodyHash([0, ..]) => None,
-            TOO_LARGE => Some(Bytes::from(vec![1; LARGE_BYTES + 64 * 1024])),
+            OVERSIZE_HASH => Some(Bytes::from(vec![1; LARGE_BYTES + 64 * 1024])),
             BodyHash(_) => Some(Bytes::from(vec![1; LARGE_BYTES])),
         };
         std::future::ready(bytes).boxed()
@@ -160,9 +166,10 @@ pub(super) struct TestPeer {
     pub(super) trust: TrustedKeys,
     pub(super) book: AddressBook,
     pub(super) peers: Peers,
-    pub(super) answers: Arc<FakeHandler>,
+    pub(super) handler: Arc<FakeHandler>,
     pub(super) address: SocketAddr,
     pub(super) tasks: Tasks,
+    /// The tasks of the listener, which a test can stop separately.
     pub(super) listening: Tasks,
 }
 
@@ -173,19 +180,19 @@ impl Drop for TestPeer {
 }
 
 pub(super) fn key() -> NodeKey {
-    let dir = tempfile::tempdir().expect("a directory");
-    NodeKey::load_or_generate(dir.path()).expect("a key")
+    let dir = tempfile::tempdir().expect("a directory should be created");
+    NodeKey::load_or_generate(dir.path()).expect("the key should be created")
 }
 
 /// Starts a node without peers.
 pub(super) async fn node(id: u64) -> TestPeer {
     let (id, tasks) = (NodeId(id), Tasks::new());
     let (key, trust, book) = (Arc::new(key()), TrustedKeys::new(), AddressBook::new());
-    let answers = Arc::new(FakeHandler::new(id));
-    let any = "127.0.0.1:0".parse().expect("an address");
+    let handler = Arc::new(FakeHandler::new(id));
+    let any_port = "127.0.0.1:0".parse().expect("the address should parse");
     let listening = tasks.group();
-    let opened = PeerListener::open(any, &key, trust.clone(), answers.clone(), &listening);
-    let address = opened.await.expect("a port");
+    let opened = PeerListener::open(any_port, &key, trust.clone(), handler.clone(), &listening);
+    let address = opened.await.expect("a port should be free");
     let peers = Peers::new(
         key.clone(),
         book.clone(),
@@ -198,7 +205,7 @@ pub(super) async fn node(id: u64) -> TestPeer {
         trust,
         book,
         peers,
-        answers,
+        handler,
         address,
         tasks,
         listening,
@@ -210,14 +217,14 @@ impl TestPeer {
     pub(super) fn add_peers(&self, others: &[&TestPeer]) {
         let keys = others.iter().map(|node| (node.key.key_hash(), node.id));
         self.trust.set_members(&keys.collect());
-        let known = others
+        let endpoints = others
             .iter()
-            .map(|node| (node.id, node.known(node.address)));
-        self.book.set(known.collect());
+            .map(|node| (node.id, node.endpoint_at(node.address)));
+        self.book.set(endpoints.collect());
     }
 
     /// Returns an address book entry for this node at `address`.
-    pub(super) fn known(&self, address: SocketAddr) -> PeerEndpoint {
+    pub(super) fn endpoint_at(&self, address: SocketAddr) -> PeerEndpoint {
         PeerEndpoint {
             address: address.to_string().into(),
             key: self.key.key_hash(),
@@ -226,20 +233,20 @@ impl TestPeer {
 
     /// Forwards a poll to another node.
     pub(super) async fn poll(&self, to: &TestPeer, body: &'static str) -> std::io::Result<Bytes> {
-        let exchanged = self.peers.exchange(to.id, exchange(body), LONG).await;
+        let exchanged = self.peers.exchange(to.id, forwarded_poll(body), LONG).await;
         exchanged.map(|exchanged| exchanged.body)
     }
 }
 
-/// Two nodes that know each other.
-pub(super) async fn pair() -> (TestPeer, TestPeer) {
+/// Starts two nodes that trust each other and have each other's addresses.
+pub(super) async fn connected_pair() -> (TestPeer, TestPeer) {
     let (one, two) = tokio::join!(node(1), node(2));
     one.add_peers(&[&two]);
     two.add_peers(&[&one]);
     (one, two)
 }
 
-pub(super) fn exchange(body: &'static str) -> ForwardedPoll {
+pub(super) fn forwarded_poll(body: &'static str) -> ForwardedPoll {
     ForwardedPoll {
         client: [192, 0, 2, 1].into(),
         token: Some("t1".into()),
@@ -260,12 +267,12 @@ pub(super) fn join_request() -> JoinRequest {
     }
 }
 
-/// The traffic that the proxy passes back from its node.
+/// How much response traffic the proxy relays from its node to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
     /// All traffic.
     Open,
-    /// About this many bytes per connection.
+    /// About this many bytes per connection, after which the connection stalls.
     Bytes(usize),
 }
 
@@ -273,8 +280,8 @@ pub(super) enum Flow {
 pub(super) struct StallingProxy {
     pub(super) address: SocketAddr,
     pub(super) flow: watch::Sender<Flow>,
-    /// The bytes passed back on each connection, oldest connection first.
-    pub(super) carried: Arc<watch::Sender<Vec<usize>>>,
+    /// The number of response bytes relayed on each connection, oldest connection first.
+    pub(super) relayed: Arc<watch::Sender<Vec<usize>>>,
     tasks: Tasks,
 }
 
@@ -286,13 +293,15 @@ impl Drop for StallingProxy {
 
 impl StallingProxy {
     pub(super) async fn to(node: &TestPeer) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound");
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port should be free");
+        let address = listener.local_addr().expect("the socket should be bound");
         let tasks = Tasks::new();
         let flow = watch::Sender::new(Flow::Open);
-        let carried = Arc::new(watch::Sender::new(Vec::new()));
-        let (to, flows, counts, spawner) =
-            (node.address, flow.clone(), carried.clone(), tasks.clone());
+        let relayed = Arc::new(watch::Sender::new(Vec::new()));
+        let (to, flow_control, counts, spawner) =
+            (node.address, flow.clone(), relayed.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
@@ -300,9 +309,9 @@ impl StallingProxy {
             move |client, _| {
                 let number = counts.borrow().len();
                 counts.send_modify(|counts| counts.push(0));
-                let (flows, counts) = (flows.subscribe(), counts.clone());
+                let (flow_control, counts) = (flow_control.subscribe(), counts.clone());
                 let stopping = spawner.stopping();
-                let carry = async move {
+                let relay = async move {
                     let upstream = connect_with_small_buffer(to).await;
                     let ((client_in, mut client_out), (node_in, mut node_out)) =
                         (client.into_split(), upstream.into_split());
@@ -312,12 +321,12 @@ impl StallingProxy {
                     };
                     tokio::select! {
                         () = relay_requests => {}
-                        () = relay_responses(node_in, &mut client_out, flows, &counts, number) => {}
+                        () = relay_responses(node_in, &mut client_out, flow_control, &counts, number) => {}
                     }
                 };
                 spawner.spawn(async move {
                     tokio::select! {
-                        () = carry => {}
+                        () = relay => {}
                         () = stopping.cancelled() => {}
                     }
                 });
@@ -326,7 +335,7 @@ impl StallingProxy {
         Self {
             address,
             flow,
-            carried,
+            relayed,
             tasks,
         }
     }
@@ -339,20 +348,20 @@ async fn relay_responses(
     counts: &watch::Sender<Vec<usize>>,
     number: usize,
 ) {
-    let (mut carried, mut buffer) = (0, vec![0; 16 * 1024]);
+    let (mut relayed, mut buffer) = (0, vec![0; 16 * 1024]);
     loop {
         let Ok(bytes @ 1..) = from.read(&mut buffer).await else {
             return;
         };
         let may_pass = |flow: &Flow| match flow {
             Flow::Open => true,
-            Flow::Bytes(bytes) => carried < *bytes,
+            Flow::Bytes(bytes) => relayed < *bytes,
         };
         if flow.wait_for(may_pass).await.is_err() {
             return;
         }
-        carried += bytes;
-        counts.send_modify(|counts| counts[number] = carried);
+        relayed += bytes;
+        counts.send_modify(|counts| counts[number] = relayed);
         if to.write_all(&buffer[..bytes]).await.is_err() {
             return;
         }
@@ -360,15 +369,18 @@ async fn relay_responses(
 }
 
 /// Collects address book entries.
-pub(super) fn known<const N: usize>(
-    all: [(NodeId, PeerEndpoint); N],
+pub(super) fn address_map<const N: usize>(
+    entries: [(NodeId, PeerEndpoint); N],
 ) -> BTreeMap<NodeId, PeerEndpoint> {
-    all.into()
+    entries.into()
 }
 
-/// Fixes the size of the receive buffer, which Linux would otherwise grow until it absorbs whole bodies.
+/// Connects with a receive buffer of a fixed size. Linux would otherwise grow the buffer until it holds whole bodies,
+/// and the sender would never stall.
 async fn connect_with_small_buffer(to: SocketAddr) -> TcpStream {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.set_recv_buffer_size(128 << 10).expect("a buffer");
-    socket.connect(to).await.expect("the node listens")
+    let socket = TcpSocket::new_v4().expect("a socket should be created");
+    socket
+        .set_recv_buffer_size(128 << 10)
+        .expect("the buffer size should be set");
+    socket.connect(to).await.expect("the node should listen")
 }

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use tokio::net::TcpListener;
 
 use super::testing::{
-    Flow, LARGE_BYTES, LONG, StallingProxy, TOO_LARGE, exchange, join_request, known, node, pair,
-    read_index, response, until, vote,
+    Flow, LARGE_BYTES, LONG, OVERSIZE_HASH, StallingProxy, address_map, connected_pair,
+    forwarded_poll, join_request, node, read_index, response, vote, wait_until,
 };
 use super::*;
 use crate::clock::SystemClock;
@@ -23,14 +23,14 @@ use crate::tasks::Tasks;
 
 mod impostor;
 
-/// More than the limit of concurrent calls per connection.
+/// A number of calls that exceeds the limit of concurrent calls per connection.
 const MANY_CALLS: usize = 200;
 
 /// The number of calls made while another call is stalled. It is small, so that the stalled call does not time out.
 const FEW_CALLS: usize = 20;
 
 fn kind<T: std::fmt::Debug>(answer: io::Result<T>) -> io::ErrorKind {
-    answer.expect_err("refused").kind()
+    answer.expect_err("call should fail").kind()
 }
 
 fn hello() -> Hello {
@@ -44,57 +44,66 @@ fn hello() -> Hello {
 
 #[tokio::test]
 async fn nodes_call_each_other_both_ways() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     for (from, to) in [(&one, &two), (&two, &one)] {
         let (peers, id) = (&from.peers, to.id);
         for request in [vote(), read_index()] {
-            let answer = peers.call(id, request, LONG).await.expect("answered");
+            let answer = peers
+                .call(id, request, LONG)
+                .await
+                .expect("call should succeed");
             assert_eq!(format!("{answer:?}"), format!("{:?}", response(1)));
         }
-        let answers = &to.answers;
+        let handler = &to.handler;
         assert_eq!(
-            *answers.caller.borrow(),
+            *handler.caller.borrow(),
             Some(PeerIdentity::Member(from.id))
         );
-        let greeted = peers.hello(id, hello(), LONG).await.expect("answered");
-        assert_eq!(greeted.node, Some(id));
-        let poll = exchange("poll");
+        let reply = peers
+            .hello(id, hello(), LONG)
+            .await
+            .expect("call should succeed");
+        assert_eq!(reply.node, Some(id));
+        let poll = forwarded_poll("poll");
         let exchanged = peers.exchange(id, poll.clone(), LONG).await;
-        let exchanged = exchanged.expect("answered");
+        let exchanged = exchanged.expect("call should succeed");
         assert_eq!((exchanged.status, exchanged.body), (200, poll.body));
         assert_eq!(exchanged.headers, poll.headers);
         let uids = vec![InstanceUid::from_u128(1), InstanceUid::nil()];
-        let seen = peers.last_seen(id, uids, LONG).await.expect("answered");
+        let activities = peers
+            .last_seen(id, uids, LONG)
+            .await
+            .expect("call should succeed");
         assert_eq!(
-            seen.iter().map(Option::is_some).collect::<Vec<_>>(),
+            activities.iter().map(Option::is_some).collect::<Vec<_>>(),
             [true, false]
         );
         let body = peers
             .body(id, BodyHash([1; 32]), LONG)
             .await
-            .expect("answered");
-        assert_eq!(body.expect("the body exists").len(), LARGE_BYTES);
+            .expect("call should succeed");
+        assert_eq!(body.expect("the body should exist").len(), LARGE_BYTES);
         let body = peers
             .body(id, BodyHash([0; 32]), LONG)
             .await
-            .expect("answered");
+            .expect("call should succeed");
         assert_eq!(body, None);
     }
 }
 
 #[tokio::test]
-async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
-    let (one, two) = pair().await;
+async fn an_unknown_key_is_refused_in_the_handshake() {
+    let (one, two) = connected_pair().await;
     one.trust.set_members(&[].into());
     let refused = two.poll(&one, "poll").await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
-    assert_eq!(*one.answers.began.borrow(), 0);
+    assert_eq!(*one.handler.polls.borrow(), 0);
     let (address, keys) = (one.address.to_string(), [one.key.key_hash()]);
     // Neither the key of a non-member nor that of an unknown token is accepted.
-    let unknown = NodeKey::from_join_secret(&[9; 32]).expect("a key");
+    let unknown = NodeKey::from_join_secret(&[9; 32]).expect("the key should be created");
     for key in [&*two.key, &unknown] {
-        let greeted = hello_at(&address, &keys, key, hello(), LONG).await;
-        let refused = greeted.expect_err("rejected");
+        let reply = hello_at(&address, &keys, key, hello(), LONG).await;
+        let refused = reply.expect_err("the key should be rejected");
         assert!(
             refused.get_ref().is_some_and(|why| why.is::<KeyRejected>()),
             "{refused}"
@@ -102,35 +111,37 @@ async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
         let joining = join(&address, &keys, key, &two.key, join_request(), LONG).await;
         assert_eq!(kind(joining), io::ErrorKind::PermissionDenied);
     }
-    assert!(one.answers.joined.borrow().is_empty());
+    assert!(one.handler.joined.borrow().is_empty());
 }
 
 #[tokio::test]
 async fn a_join_token_only_allows_hello_and_join() {
     let member = node(1).await;
     let newcomer = node(2).await;
-    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("a key");
+    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("the key should be created");
     let token = token_key.key_hash();
     let (address, keys) = (member.address.to_string(), [[8; 32], member.key.key_hash()]);
     let (address, keys) = (address.as_str(), keys.as_slice());
     member.trust.set_join_tokens(&[token].into());
-    let greeted = hello_at(address, keys, &token_key, hello(), LONG).await;
-    assert_eq!(greeted.expect("may greet").node, Some(member.id));
+    let reply = hello_at(address, keys, &token_key, hello(), LONG).await;
+    assert_eq!(reply.expect("hello should succeed").node, Some(member.id));
     let identity = Some(PeerIdentity::TokenHolder(token));
-    assert_eq!(*member.answers.caller.borrow(), identity);
+    assert_eq!(*member.handler.caller.borrow(), identity);
     // Try a call that is reserved for members.
     newcomer.add_peers(&[&member]);
     let entropy = Entropy::from_fn(|| u64::MAX / 2);
-    let as_bearer = Peers::new(
+    let client = Peers::new(
         Arc::new(token_key.clone()),
         newcomer.book.clone(),
         &newcomer.tasks,
         entropy,
     );
-    let polled = as_bearer.exchange(member.id, exchange("poll"), LONG).await;
-    let refused = polled.expect_err("not a member");
+    let polled = client
+        .exchange(member.id, forwarded_poll("poll"), LONG)
+        .await;
+    let refused = polled.expect_err("call should fail");
     assert!(refused.to_string().contains("members"), "{refused}");
-    assert_eq!(*member.answers.began.borrow(), 0);
+    assert_eq!(*member.handler.polls.borrow(), 0);
 
     let joined = join(
         address,
@@ -141,12 +152,12 @@ async fn a_join_token_only_allows_hello_and_join() {
         LONG,
     )
     .await;
-    let JoinResponse::Joined(joined) = joined.expect("may join") else {
+    let JoinResponse::Joined(joined) = joined.expect("join should succeed") else {
         panic!("refused");
     };
     assert_eq!((joined.node, joined.cluster_id), (NodeId(4), 7));
-    let own = newcomer.key.key_hash();
-    assert_eq!(*member.answers.joined.borrow(), [(token, own)]);
+    let node_key = newcomer.key.key_hash();
+    assert_eq!(*member.handler.joined.borrow(), [(token, node_key)]);
     // The joining node accepts only the keys listed in the token.
     let other = [[8; 32]];
     let refused = join(
@@ -171,12 +182,12 @@ async fn a_join_token_only_allows_hello_and_join() {
     )
     .await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
-    assert_eq!(member.answers.joined.borrow().len(), 1);
+    assert_eq!(member.handler.joined.borrow().len(), 1);
 }
 
 #[tokio::test]
 async fn a_removed_node_gets_only_the_removal_notice() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let removed = RemovalNotice {
         cluster_id: 7,
         node: two.id,
@@ -187,33 +198,33 @@ async fn a_removed_node_gets_only_the_removal_notice() {
     for call in [
         PeerCall::Hello(hello()),
         PeerCall::Raft(vote()),
-        PeerCall::Exchange(exchange("poll")),
+        PeerCall::Exchange(forwarded_poll("poll")),
         PeerCall::Body(BodyHash([1; 32])),
         PeerCall::Join(join_request()),
     ] {
         let answer = two.peers.request(one.id, &call, LONG).await;
-        let answer = answer.expect("answered");
+        let answer = answer.expect("call should succeed");
         assert!(
             matches!(answer, PeerAnswer::Removed(notice) if notice == removed),
             "{answer:?}"
         );
     }
-    let refused = two.poll(&one, "poll").await.expect_err("not a member");
+    let refused = two.poll(&one, "poll").await.expect_err("call should fail");
     assert!(refused.to_string().contains("was removed"), "{refused}");
-    assert_eq!(*one.answers.caller.borrow(), None);
-    assert_eq!(*one.answers.began.borrow(), 0);
+    assert_eq!(*one.handler.caller.borrow(), None);
+    assert_eq!(*one.handler.polls.borrow(), 0);
     // A node that joins again with the same key is a member.
     one.trust
         .set_members(&[(two.key.key_hash(), NodeId(9))].into());
     // Retry until its previous connection has closed.
-    let again = async { while two.poll(&one, "poll").await.is_err() {} };
-    let answered = tokio::time::timeout(LONG, again).await;
-    answered.expect("a member");
+    let retrying = async { while two.poll(&one, "poll").await.is_err() {} };
+    let answered = tokio::time::timeout(LONG, retrying).await;
+    answered.expect("poll should succeed");
 }
 
 #[tokio::test]
 async fn no_call_is_sent_to_a_different_node_at_a_known_address() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let three = node(3).await;
     three.add_peers(&[&one]);
     // Node 3 listens at the address recorded for node 2.
@@ -221,34 +232,38 @@ async fn no_call_is_sent_to_a_different_node_at_a_known_address() {
         address: three.address.to_string().into(),
         key: two.key.key_hash(),
     };
-    one.book.set(known([(two.id, moved)]));
-    let refused = one.poll(&two, "poll").await.expect_err("another key");
+    one.book.set(address_map([(two.id, moved)]));
+    let refused = one
+        .poll(&two, "poll")
+        .await
+        .expect_err("the key should not match");
     let text = refused.to_string();
     assert!(text.contains("a different node answers"), "{text}");
     assert_eq!(refused.kind(), io::ErrorKind::NotConnected);
-    assert_eq!(*three.answers.began.borrow(), 0);
-    assert_eq!(*two.answers.began.borrow(), 0);
+    assert_eq!(*three.handler.polls.borrow(), 0);
+    assert_eq!(*two.handler.polls.borrow(), 0);
 }
 
 #[tokio::test]
 async fn a_former_member_is_refused_on_open_connections() {
-    let (one, two) = pair().await;
-    one.poll(&two, "poll").await.expect("a member");
+    let (one, two) = connected_pair().await;
+    one.poll(&two, "poll").await.expect("poll should succeed");
     two.trust.set_members(&[].into());
-    one.poll(&two, "poll").await.expect_err("not a member");
-    assert_eq!(*two.answers.began.borrow(), 1);
+    one.poll(&two, "poll").await.expect_err("call should fail");
+    assert_eq!(*two.handler.polls.borrow(), 1);
 }
 
 #[tokio::test]
-async fn a_node_that_moved_is_found_with_the_next_call() {
-    let (one, two) = pair().await;
-    one.poll(&two, "poll").await.expect("answered");
-    let again = node(3).await;
-    again.add_peers(&[&one]);
-    one.book.set(known([(two.id, again.known(again.address))]));
-    one.poll(&two, "poll").await.expect("answered");
-    assert_eq!(*again.answers.began.borrow(), 1);
-    one.book.set(known([]));
+async fn the_next_call_uses_a_changed_address() {
+    let (one, two) = connected_pair().await;
+    one.poll(&two, "poll").await.expect("call should succeed");
+    let moved = node(3).await;
+    moved.add_peers(&[&one]);
+    one.book
+        .set(address_map([(two.id, moved.endpoint_at(moved.address))]));
+    one.poll(&two, "poll").await.expect("call should succeed");
+    assert_eq!(*moved.handler.polls.borrow(), 1);
+    one.book.set(address_map([]));
     assert_eq!(
         kind(one.poll(&two, "poll").await),
         io::ErrorKind::NotConnected
@@ -257,47 +272,49 @@ async fn a_node_that_moved_is_found_with_the_next_call() {
 
 #[tokio::test]
 async fn concurrent_calls_are_limited() {
-    let (one, two) = pair().await;
-    let all = join_all((0..MANY_CALLS).map(|_| one.poll(&two, "wait")));
+    let (one, two) = connected_pair().await;
+    let calls = join_all((0..MANY_CALLS).map(|_| one.poll(&two, "wait")));
     let served = async {
-        until(&two.answers.began, |began| *began == serve::IN_FLIGHT_MAX).await;
-        // The other lanes are free, and answers can arrive in any order.
+        wait_until(&two.handler.polls, |polls| *polls == serve::IN_FLIGHT_MAX).await;
+        // A Raft call uses a separate connection, so the blocked polls do not delay it.
         one.peers
             .raft(two.id, vote(), LONG)
             .await
-            .expect("answered");
-        assert_eq!(*two.answers.began.borrow(), serve::IN_FLIGHT_MAX);
-        two.answers.gate.add_permits(MANY_CALLS);
+            .expect("call should succeed");
+        assert_eq!(*two.handler.polls.borrow(), serve::IN_FLIGHT_MAX);
+        two.handler.gate.add_permits(MANY_CALLS);
     };
-    let (answers, ()) = tokio::join!(all, served);
+    let (answers, ()) = tokio::join!(calls, served);
     for answer in answers {
-        assert_eq!(answer.expect("answered"), &b"wait"[..]);
+        assert_eq!(answer.expect("call should succeed"), &b"wait"[..]);
     }
-    assert_eq!(*two.answers.began.borrow(), MANY_CALLS);
+    assert_eq!(*two.handler.polls.borrow(), MANY_CALLS);
 }
 
 #[tokio::test]
 async fn a_timed_out_call_is_cancelled_on_both_sides() {
-    let (one, two) = pair().await;
-    let short = Duration::from_millis(20);
-    let calls =
-        join_all((0..MANY_CALLS).map(|_| one.peers.exchange(two.id, exchange("wait"), short)));
-    for late in calls.await {
-        assert_eq!(kind(late), io::ErrorKind::TimedOut);
+    let (one, two) = connected_pair().await;
+    let short_timeout = Duration::from_millis(20);
+    let calls = join_all((0..MANY_CALLS).map(|_| {
+        one.peers
+            .exchange(two.id, forwarded_poll("wait"), short_timeout)
+    }));
+    for result in calls.await {
+        assert_eq!(kind(result), io::ErrorKind::TimedOut);
     }
     // Cancellation has freed the slots, although the handler never finished.
     assert_eq!(
-        one.poll(&two, "poll").await.expect("answered"),
+        one.poll(&two, "poll").await.expect("call should succeed"),
         &b"poll"[..]
     );
 }
 
 #[tokio::test]
 async fn pending_calls_fail_when_the_peer_stops() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let calls = join_all((0..10).map(|_| one.poll(&two, "wait")));
     let stop_peer = async {
-        until(&two.answers.began, |began| *began == 10).await;
+        wait_until(&two.handler.polls, |polls| *polls == 10).await;
         two.listening.stop();
     };
     let (answers, ()) = tokio::join!(calls, stop_peer);
@@ -312,134 +329,158 @@ async fn pending_calls_fail_when_the_peer_stops() {
 
 #[tokio::test]
 async fn an_unreachable_node_is_retried_with_backoff() {
-    let (one, two) = pair().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("bound");
-    let (tasks, tries) = (Tasks::new(), Arc::new(AtomicUsize::new(0)));
-    let counted = tries.clone();
+    let (one, two) = connected_pair().await;
+    let listener = TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port should be free");
+    let address = listener.local_addr().expect("the socket should be bound");
+    let (tasks, attempts) = (Tasks::new(), Arc::new(AtomicUsize::new(0)));
+    let attempt_counter = attempts.clone();
     net::accept(
         listener,
         &tasks,
         |error| panic!("{error}"),
         move |stream, _| {
-            counted.fetch_add(1, Ordering::Relaxed);
+            attempt_counter.fetch_add(1, Ordering::Relaxed);
             drop(stream);
         },
     );
-    one.book.set(known([(two.id, two.known(address))]));
-    let since = SystemClock.micros();
-    while tries.load(Ordering::Relaxed) < 6 {
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(address))]));
+    let start_micros = SystemClock.micros();
+    while attempts.load(Ordering::Relaxed) < 6 {
         assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
     }
-    // There are five pauses. The first lasts at least 25 ms, and each minimum is twice the previous one.
+    // Six attempts have five pauses between them. The first lasts at least 25 ms, and each minimum is twice the
+    // previous one.
     let minimum = Duration::from_millis(25 + 50 + 100 + 200 + 400);
-    assert!(SystemClock.elapsed(since) >= minimum);
+    assert!(SystemClock.elapsed(start_micros) >= minimum);
     tasks.stop();
 }
 
 #[tokio::test]
 async fn a_stalled_connection_is_reopened() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(proxy.address))]));
-    one.poll(&two, "poll").await.expect("answered");
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
+    one.poll(&two, "poll").await.expect("call should succeed");
     proxy.flow.send_replace(Flow::Bytes(0));
-    let short = Duration::from_millis(50);
-    let stuck = async {
-        while proxy.carried.borrow().len() < 2 {
-            let failed = one.peers.exchange(two.id, exchange("poll"), short).await;
-            failed.expect_err("nothing comes through");
+    let short_timeout = Duration::from_millis(50);
+    let until_reconnected = async {
+        while proxy.relayed.borrow().len() < 2 {
+            let failed = one
+                .peers
+                .exchange(two.id, forwarded_poll("poll"), short_timeout)
+                .await;
+            failed.expect_err("the proxy should block the response");
         }
     };
-    let reconnected = tokio::time::timeout(LONG, stuck).await;
-    reconnected.expect("another connection");
+    let reconnected = tokio::time::timeout(LONG, until_reconnected).await;
+    reconnected.expect("the link should reconnect");
     proxy.flow.send_replace(Flow::Open);
     // Attempts that were already in progress may still fail.
-    let again = async { while one.poll(&two, "poll").await.is_err() {} };
-    let answered = tokio::time::timeout(LONG, again).await;
-    answered.expect("over a new connection");
+    let retrying = async { while one.poll(&two, "poll").await.is_err() {} };
+    let answered = tokio::time::timeout(LONG, retrying).await;
+    answered.expect("the new connection should work");
 }
 
 #[tokio::test]
 async fn a_large_body_does_not_delay_other_calls() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(proxy.address))]));
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let hash = BodyHash([1; 32]);
-    let large = one.peers.body(two.id, hash, LONG);
-    let small = async {
+    let body_call = one.peers.body(two.id, hash, LONG);
+    let small_calls = async {
         // Wait until the body stalls in the proxy.
-        until(&proxy.carried, |carried| {
-            carried.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)
+        wait_until(&proxy.relayed, |relayed| {
+            relayed.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)
         })
         .await;
         for _ in 0..FEW_CALLS {
-            one.poll(&two, "poll").await.expect("answered");
+            one.poll(&two, "poll").await.expect("call should succeed");
             one.peers
                 .raft(two.id, vote(), LONG)
                 .await
-                .expect("answered");
+                .expect("call should succeed");
         }
         proxy.flow.send_replace(Flow::Open);
     };
-    tokio::pin!(large);
+    tokio::pin!(body_call);
     tokio::select! {
         biased;
-        body = &mut large => panic!("passed a stalled proxy: {body:?}"),
-        () = small => {}
+        body = &mut body_call => panic!("passed a stalled proxy: {body:?}"),
+        () = small_calls => {}
     }
-    let body = large.await.expect("answered").expect("the body exists");
+    let body = body_call
+        .await
+        .expect("call should succeed")
+        .expect("the body should exist");
     assert_eq!(body.len(), LARGE_BYTES);
 }
 
 #[tokio::test]
 async fn oversize_calls_are_refused_and_the_connection_stays_open() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let (peers, id) = (&one.peers, two.id);
     let answer = peers
-        .body(id, TOO_LARGE, LONG)
+        .body(id, OVERSIZE_HASH, LONG)
         .await
-        .expect_err("too large");
+        .expect_err("the size should be refused");
     assert!(answer.to_string().contains("too large"), "{answer}");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX + 1];
-    let error = peers.last_seen(id, uids, LONG).await.expect_err("too many");
-    assert!(error.to_string().contains("too large"), "{error}");
-    let mut headers = exchange("poll");
-    headers.headers = vec![("a".into(), Bytes::new()); calls::HEADERS_MAX + 1];
     let error = peers
-        .exchange(id, headers, LONG)
+        .last_seen(id, uids, LONG)
         .await
-        .expect_err("too many");
+        .expect_err("the count should be refused");
     assert!(error.to_string().contains("too large"), "{error}");
-    let mut long = exchange("poll");
-    long.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
-    peers.exchange(id, long, LONG).await.expect_err("too large");
+    let mut many_headers = forwarded_poll("poll");
+    many_headers.headers = vec![("a".into(), Bytes::new()); calls::HEADERS_MAX + 1];
+    let error = peers
+        .exchange(id, many_headers, LONG)
+        .await
+        .expect_err("the count should be refused");
+    assert!(error.to_string().contains("too large"), "{error}");
+    let mut oversize_poll = forwarded_poll("poll");
+    oversize_poll.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
+    peers
+        .exchange(id, oversize_poll, LONG)
+        .await
+        .expect_err("the size should be refused");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX];
-    peers.last_seen(id, uids, LONG).await.expect("a page");
-    one.poll(&two, "poll").await.expect("answered");
+    peers
+        .last_seen(id, uids, LONG)
+        .await
+        .expect("the limit itself should be accepted");
+    one.poll(&two, "poll").await.expect("call should succeed");
 }
 
 #[tokio::test]
 async fn a_listener_holds_no_more_bodies_than_its_budget() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(proxy.address))]));
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
     let served = async {
-        until(&two.answers.bodies, |bodies| *bodies >= 7).await;
+        wait_until(&two.handler.bodies, |bodies| *bodies >= 7).await;
         for _ in 0..FEW_CALLS {
-            one.poll(&two, "poll").await.expect("answered");
+            one.poll(&two, "poll").await.expect("call should succeed");
         }
-        // Only seven bodies fit into the budget of 64 MiB.
-        assert_eq!(*two.answers.bodies.borrow(), 7);
+        // Each response reserves a little more than 8 MiB, so only seven fit into the budget of 64 MiB.
+        assert_eq!(*two.handler.bodies.borrow(), 7);
         proxy.flow.send_replace(Flow::Open);
     };
     let (bodies, ()) = tokio::join!(join_all(bodies), served);
     for body in bodies {
         assert_eq!(
-            body.expect("answered").expect("the body exists").len(),
+            body.expect("call should succeed")
+                .expect("the body should exist")
+                .len(),
             LARGE_BYTES
         );
     }

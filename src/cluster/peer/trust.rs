@@ -22,7 +22,7 @@ use rustls::{
 use sha2::{Digest, Sha256};
 
 use super::calls::RemovalNotice;
-use super::key::{KeyHash, NodeKey, hash_of};
+use super::key::{KeyHash, NodeKey, public_key_hash};
 use super::region::RegionHandler;
 
 /// The ALPN protocol name. An incompatible framing needs a new name.
@@ -36,7 +36,7 @@ pub enum PeerIdentity {
     /// A member of the cluster.
     Member(NodeId),
     /// The holder of a join token or of `cluster.secret`, identified by the derived key.
-    /// It may only say hello and join.
+    /// It may only make the calls `Hello` and `Join`.
     TokenHolder(KeyHash),
     /// A former member. Every call is answered with a notice of its removal.
     Removed(RemovalNotice),
@@ -67,8 +67,8 @@ impl TrustedKeys {
         Self::default()
     }
 
-    /// Creates a set that treats the key derived from `cluster.secret` like a join token's key. `address` is this
-    /// node's entry in `cluster.seeds`.
+    /// Creates a set that accepts `shared`, the key derived from `cluster.secret`, like the key of a join token.
+    /// `address` is this node's entry in `cluster.seeds`.
     #[must_use]
     pub fn with_shared(shared: NodeKey, address: &str) -> Self {
         Self {
@@ -83,7 +83,7 @@ impl TrustedKeys {
         self.shared.as_deref().map(|(key, _)| key)
     }
 
-    /// Sets the keys of the members. Also applies to the next call on open connections.
+    /// Sets the keys of the members. The change also applies to open connections, starting with their next call.
     pub fn set_members(&self, members: &BTreeMap<KeyHash, NodeId>) {
         self.sets.rcu(|sets| KeySets {
             members: members.clone(),
@@ -115,7 +115,8 @@ impl TrustedKeys {
         });
     }
 
-    /// Accepts the clusters that `handler` trusts, for as long as it exists. Only the first call has an effect.
+    /// Accepts the keys of other clusters that `handler` trusts, until the handler is dropped. Only the first call has
+    /// an effect.
     pub fn set_region_handler(&self, handler: &Arc<dyn RegionHandler>) {
         drop(self.regions.set(Arc::downgrade(handler)));
     }
@@ -129,10 +130,10 @@ impl TrustedKeys {
     }
 
     /// Returns the identity for `key`, or `None` if it is not trusted.
-    pub fn caller(&self, key: &KeyHash) -> Option<PeerIdentity> {
+    pub fn identify(&self, key: &KeyHash) -> Option<PeerIdentity> {
         let sets = self.sets.load();
         let member = sets.members.get(key).copied().map(PeerIdentity::Member);
-        let bearer = || {
+        let token_holder = || {
             let is_shared = self
                 .shared()
                 .is_some_and(|shared| shared.key_hash() == *key);
@@ -140,7 +141,7 @@ impl TrustedKeys {
         };
         // Checked last, because a removed node may have joined again.
         let removed = || sets.removed.get(key).copied().map(PeerIdentity::Removed);
-        member.or_else(bearer).or_else(removed)
+        member.or_else(token_holder).or_else(removed)
     }
 }
 
@@ -151,12 +152,13 @@ struct KeyMismatch;
 
 /// Returns the TLS server name of the seed at `address`.
 ///
-/// All seeds have the same key. Without the name, a misdirected connection would let one of them answer for another.
+/// Seeds, the nodes in `cluster.seeds`, all present the same key. Without the name, a client could not detect that its
+/// connection had reached the wrong seed.
 pub(super) fn server_name(address: &str) -> String {
     format!("seed-{}", hex::encode(&Sha256::digest(address)[..16]))
 }
 
-/// Presents the shared key to a client that names this seed, and the node's own key to all others.
+/// Presents the shared key to a client that requests this seed's server name, and the node's own key to all others.
 #[derive(Debug)]
 struct ServerKeys {
     own: Arc<CertifiedKey>,
@@ -179,13 +181,13 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
         own: key.certified(),
         shared: trust.shared.clone(),
     };
-    let callers = ClientKeyVerifier {
+    let verifier = ClientKeyVerifier {
         trust,
         provider: provider.clone(),
     };
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(Arc::new(callers))
+        .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(keys));
     settings.alpn_protocols = vec![PROTOCOL.to_vec(), REGION_PROTOCOL.to_vec()];
     // A resumed session presents no certificate, so a revoked key would stay accepted.
@@ -219,7 +221,7 @@ pub(super) fn client_settings(
 pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
     connection.alpn_protocol()?;
     let certificate = connection.peer_certificates()?.first()?;
-    hash_of(certificate).ok()
+    public_key_hash(certificate).ok()
 }
 
 /// Verifies the key of the server.
@@ -238,7 +240,7 @@ impl ServerCertVerifier for ServerKeyVerifier {
         _ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.expected.contains(&hash_of(end_entity)?) {
+        if self.expected.contains(&public_key_hash(end_entity)?) {
             return Ok(ServerCertVerified::assertion());
         }
         let other = OtherError(Arc::new(KeyMismatch));
@@ -251,7 +253,7 @@ impl ServerCertVerifier for ServerKeyVerifier {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(old_version())
+        Err(tls12_error())
     }
 
     fn verify_tls13_signature(
@@ -288,8 +290,8 @@ impl ClientCertVerifier for ClientKeyVerifier {
         _intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let key = hash_of(end_entity)?;
-        match self.trust.caller(&key) {
+        let key = public_key_hash(end_entity)?;
+        match self.trust.identify(&key) {
             Some(
                 PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_),
             ) => Ok(ClientCertVerified::assertion()),
@@ -309,7 +311,7 @@ impl ClientCertVerifier for ClientKeyVerifier {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(old_version())
+        Err(tls12_error())
     }
 
     fn verify_tls13_signature(
@@ -328,6 +330,6 @@ impl ClientCertVerifier for ClientKeyVerifier {
     }
 }
 
-fn old_version() -> Error {
+fn tls12_error() -> Error {
     Error::General("peer connections require TLS 1.3".to_owned())
 }

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 pub struct NodeUsage {
     /// The wall clock of the node when it answered.
     pub wall_ms: u64,
-    /// The resources that it could measure.
+    /// The resources that the node could measure.
     pub readings: Vec<Reading>,
 }
 
 /// The usage of one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
-    /// The name in `GET /capacity`. A node ignores names that it does not know.
+    /// The name of the resource in `GET /capacity`. A node ignores names that it does not know.
     pub name: String,
     /// The amount in use.
     pub used: u64,

@@ -15,8 +15,8 @@ fn token() -> DecodedJoinToken {
 
 /// Encodes an arbitrary payload with a valid checksum.
 fn with_checksum(payload: &[u8]) -> String {
-    let whole = [payload, &checksum_of(payload)].concat();
-    format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(whole))
+    let bytes = [payload, &checksum_of(payload)].concat();
+    format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
 }
 
 fn payload(token: &DecodedJoinToken) -> Vec<u8> {
@@ -34,19 +34,20 @@ fn a_token_round_trips_and_surrounding_whitespace_is_ignored() {
         DecodedJoinToken::decode(&format!("  {text}\n")),
         Ok(token())
     );
+    // The `Debug` output must not contain the bytes of the secret.
     assert!(!format!("{:?}", token()).contains("9, 9"));
 }
 
 #[test]
-fn the_largest_token_fits_and_more_is_left_out() {
+fn excess_addresses_and_keys_are_omitted() {
     let mut large = token();
     large.addresses = vec![format!("{}:4322", "a".repeat(250)).into(); ADDRESSES_MAX + 1];
     large.keys = vec![[1; 32]; KEYS_MAX + 1];
     let text = large.encode();
     assert!(text.len() <= TEXT_BYTES_MAX, "{}", text.len());
-    let read = DecodedJoinToken::decode(&text).unwrap();
+    let decoded = DecodedJoinToken::decode(&text).unwrap();
     assert_eq!(
-        (read.addresses.len(), read.keys.len()),
+        (decoded.addresses.len(), decoded.keys.len()),
         (ADDRESSES_MAX, KEYS_MAX)
     );
 }
@@ -83,71 +84,76 @@ fn every_truncation_and_changed_character_is_detected() {
             Err(JoinTokenError::Damaged)
         );
     }
-    for at in PREFIX.len()..text.len() {
+    for index in PREFIX.len()..text.len() {
         let mut other = text.clone().into_bytes();
-        other[at] = if other[at] == b'A' { b'B' } else { b'A' };
+        other[index] = if other[index] == b'A' { b'B' } else { b'A' };
         let other = String::from_utf8(other).unwrap();
-        assert!(DecodedJoinToken::decode(&other).is_err(), "{at}");
+        assert!(DecodedJoinToken::decode(&other).is_err(), "{index}");
     }
 }
 
 #[test]
 fn other_format_versions_are_reported() {
     let mut bytes = payload(&token());
-    for (version, why) in [
+    for (version, expected) in [
         (0, JoinTokenError::Older),
         (1, JoinTokenError::Older),
         (3, JoinTokenError::Newer(3)),
         (255, JoinTokenError::Newer(255)),
     ] {
         bytes[0] = version;
-        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(why));
+        assert_eq!(
+            DecodedJoinToken::decode(&with_checksum(&bytes)),
+            Err(expected)
+        );
     }
 }
 
 #[test]
 fn fields_are_validated_even_if_the_checksum_matches() {
-    let whole = payload(&token());
-    let addresses = 1 + 16 + 32;
-    for (at, value) in [
-        (addresses, 0),
-        (addresses, 6),
-        (addresses, 255),
-        (addresses + 1, 255),
-        (addresses + 2, 0xff),
-        (addresses + 2, b' '),
+    let valid_bytes = payload(&token());
+    // The number of addresses follows the version, the cluster ID and the secret. After it come the length and the text
+    // of the first address.
+    let count_offset = 1 + 16 + 32;
+    for (index, value) in [
+        (count_offset, 0),
+        (count_offset, 6),
+        (count_offset, 255),
+        (count_offset + 1, 255),
+        (count_offset + 2, 0xff),
+        (count_offset + 2, b' '),
     ] {
-        let mut bytes = whole.clone();
-        bytes[at] = value;
+        let mut bytes = valid_bytes.clone();
+        bytes[index] = value;
         assert_eq!(
             DecodedJoinToken::decode(&with_checksum(&bytes)),
             Err(JoinTokenError::Damaged),
-            "{at} {value}"
+            "{index} {value}"
         );
     }
-    let longer = [whole.as_slice(), &[0]].concat();
+    let longer = [valid_bytes.as_slice(), &[0]].concat();
     assert_eq!(
         DecodedJoinToken::decode(&with_checksum(&longer)),
         Err(JoinTokenError::Damaged)
     );
-    let mut unknown = token();
-    unknown.cluster = 0;
+    let mut without_cluster = token();
+    without_cluster.cluster = 0;
     assert_eq!(
-        DecodedJoinToken::decode(&unknown.encode()),
+        DecodedJoinToken::decode(&without_cluster.encode()),
         Err(JoinTokenError::Damaged)
     );
 }
 
 proptest! {
     #[test]
-    fn arbitrary_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn arbitrary_bytes_round_trip_or_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         if let Ok(token) = DecodedJoinToken::decode(&with_checksum(&bytes)) {
             prop_assert_eq!(payload(&token), bytes);
         }
     }
 
     #[test]
-    fn arbitrary_texts_are_read_or_refused(text in "(ampj_)?[ -~]{0,200}") {
+    fn arbitrary_text_is_rejected(text in "(ampj_)?[ -~]{0,200}") {
         prop_assert!(DecodedJoinToken::decode(&text).is_err());
     }
 }

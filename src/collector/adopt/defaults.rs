@@ -21,20 +21,20 @@ pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
         for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
             let name = Component::of(kind, id).map_or_else(String::new, |it| normalized(&it.name));
             let component = format!("{} {id}", kind.name());
-            let hides_sizer = settings
+            let is_sizer_unreported = settings
                 .get(&["sending_queue", "sizer"])
                 .is_some_and(SettingValue::is_empty);
             rewrite_as_input(settings);
             let defaults = DEFAULTS.get(&[kind.section(), &name]);
             match defaults {
-                Some(defaults) => remove(settings, defaults),
+                Some(defaults) => remove_matching(settings, defaults),
                 None if settings.is_empty() => {}
                 None => adoption.warnings.push(format!(
                     "the defaults of {component} are not known, so it is copied as reported"
                 )),
             }
-            let has_size = |field| settings.get(&["sending_queue", field]).is_some();
-            if hides_sizer && (has_size("queue_size") || has_size("batch")) {
+            let has_queue_field = |field| settings.get(&["sending_queue", field]).is_some();
+            if is_sizer_unreported && (has_queue_field("queue_size") || has_queue_field("batch")) {
                 adoption.warnings.push(format!(
                     "{component} does not report the sizer of its queue: add it if it has one"
                 ));
@@ -59,10 +59,11 @@ pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
         && let Some(defaults) = DEFAULTS.get(&["service"])
     {
         rewrite_as_input(service);
-        remove(service, defaults);
+        remove_matching(service, defaults);
     }
 }
 
+/// Returns the field of this component that the collector does not report in a usable form, if any.
 fn lost_field(name: &str, settings: &SettingValue) -> Option<&'static str> {
     if let Some(SettingValue::List(operators)) = settings.get(&["operators"])
         && operators
@@ -82,7 +83,7 @@ fn rewrite_as_input(setting: &mut SettingValue) {
         SettingValue::Plain(text) | SettingValue::Quoted(text) => *text = text.replace('$', "$$"),
         SettingValue::List(items) => items.iter_mut().for_each(rewrite_as_input),
         SettingValue::Map(entries) => entries.retain(|key, value| {
-            // Queues are usually on by default.
+            // A null queue is a disabled queue. It must be disabled explicitly, because the default is usually on.
             if *value == SettingValue::Null && key == "sending_queue" {
                 *value = SettingValue::flag("enabled", false);
             }
@@ -93,9 +94,11 @@ fn rewrite_as_input(setting: &mut SettingValue) {
 }
 
 /// Removes the entries that equal those of `defaults`, and maps that become empty as a result.
-pub(super) fn remove(setting: &mut SettingValue, defaults: &SettingValue) {
+pub(super) fn remove_matching(setting: &mut SettingValue, defaults: &SettingValue) {
     if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
-        items.iter_mut().for_each(|item| remove(item, defaults));
+        items
+            .iter_mut()
+            .for_each(|item| remove_matching(item, defaults));
     }
     let Some(entries) = setting.map_mut(&[]) else {
         return;
@@ -105,7 +108,7 @@ pub(super) fn remove(setting: &mut SettingValue, defaults: &SettingValue) {
         Some(default) if default == value => false,
         Some(_) if value.is_empty() => true,
         Some(default) => {
-            remove(value, default);
+            remove_matching(value, default);
             !value.is_empty()
         }
     });

@@ -1,4 +1,4 @@
-//! Creates a configuration from the effective configuration of an agent.
+//! Adoption: turns the configuration that an agent reports it is running into one that can be assigned to other agents.
 //!
 //! The input is redacted first, so the result reveals nothing that the viewer role cannot already read.
 
@@ -18,35 +18,37 @@ use super::yaml;
 use crate::view::redact::{self, REPLACEMENT};
 
 /// The file in which a collector reports its configuration as it was written.
-const RAW: &str = "raw";
+const RAW_FILE_NAME: &str = "raw";
 /// Maximum length of each list in an [`Adoption`]: secrets, warnings and gaps.
-const LISTED_MAX: usize = 256;
+const LIST_LEN_MAX: usize = 256;
 
 /// The redacted labels that an agent reports.
 pub type RedactedLabels = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A configuration for an agent, and what an operator must know before assigning it.
+/// A configuration for an agent, with the issues that an operator should review before assigning it.
 #[derive(Debug, Default)]
 pub struct Adoption {
     /// The new text of each file that is kept, with its index in the input.
     pub files: Vec<(usize, String)>,
     /// The environment variables that replace secrets, each with the setting that uses it.
     pub secrets: BTreeMap<String, String>,
-    /// Parts that should be reviewed.
+    /// Descriptions of the parts that should be reviewed.
     pub warnings: Vec<String>,
-    /// Settings that are known to be lost. The files do not work like the original until they are added.
+    /// Settings that are known to be lost. The files do not work like the original until an operator adds these
+    /// settings.
     pub gaps: Vec<String>,
 }
 
-/// Converts the files that an agent reports.
+/// Converts the files that an agent reports into files that can be assigned to agents.
 #[must_use]
 pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
     let mut adoption = Adoption::default();
-    let find = |name| files.iter().find(|file| file.name == name);
-    let raw = find("").and(find(RAW));
+    let find_file = |name| files.iter().find(|file| file.name == name);
+    // If the agent reports both files, the raw text is used in place of the unnamed file.
+    let raw = find_file("").and(find_file(RAW_FILE_NAME));
     for (index, file) in files.iter().enumerate() {
         let source = match (file.name, raw) {
-            (RAW, Some(_)) => continue,
+            (RAW_FILE_NAME, Some(_)) => continue,
             ("", Some(raw)) => raw,
             _ => file,
         };
@@ -58,7 +60,9 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
             .ok()
             .and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
-            Some(root) => adoption.convert_collector_config(root, source.name == RAW, labels),
+            Some(root) => {
+                adoption.convert_collector_config(root, source.name == RAW_FILE_NAME, labels)
+            }
             None => {
                 adoption.warnings.push(format!(
                     "the file {name:?} is not in the form that collectors report, so it is copied"
@@ -68,13 +72,13 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
         };
         adoption.files.push((index, text));
     }
-    if adoption.secrets.len() == LISTED_MAX {
-        adoption
-            .gaps
-            .push(format!("only the first {LISTED_MAX} secrets are replaced"));
+    if adoption.secrets.len() == LIST_LEN_MAX {
+        adoption.gaps.push(format!(
+            "only the first {LIST_LEN_MAX} secrets are replaced"
+        ));
     }
-    adoption.warnings.truncate(LISTED_MAX);
-    adoption.gaps.truncate(LISTED_MAX);
+    adoption.warnings.truncate(LIST_LEN_MAX);
+    adoption.gaps.truncate(LIST_LEN_MAX);
     adoption
 }
 
@@ -87,8 +91,8 @@ impl Adoption {
     ) -> String {
         let sections = ComponentKind::ALL.map(ComponentKind::section);
         let extension = supervisor::take_extension(&mut root);
-        let has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
-        if extension.is_some() && !has(&["ppid"]) {
+        let extension_has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
+        if extension.is_some() && !extension_has(&["ppid"]) {
             self.warnings.push(
                 "the collector runs without a supervisor, which it needs to receive configurations"
                     .to_owned(),
@@ -96,7 +100,7 @@ impl Adoption {
         }
         // Other agents, and supervisors whose collector has not started, report files as they were written.
         let has_defaults = !is_raw
-            && has(&["capabilities", "reports_effective_config"])
+            && extension_has(&["capabilities", "reports_effective_config"])
             && sections
                 .iter()
                 .all(|section| root.get(&[section]).is_some());
@@ -155,16 +159,16 @@ impl Adoption {
         }
     }
 
-    /// Replaces each placeholder with a new environment variable that is named after its setting.
+    /// Replaces each redaction placeholder with a new environment variable that is named after its setting.
     fn replace_secrets(&mut self, text: &str, path: &[&str]) -> String {
-        let mut parts = text.splitn(LISTED_MAX - self.secrets.len() + 1, REPLACEMENT);
+        let mut parts = text.splitn(LIST_LEN_MAX - self.secrets.len() + 1, REPLACEMENT);
         let mut result = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let stem = variable_name(path);
-            let (mut name, mut number) = (stem.clone(), 1);
+            let base_name = variable_name(path);
+            let (mut name, mut number) = (base_name.clone(), 1);
             while self.secrets.contains_key(&name) {
                 number += 1;
-                name = format!("{stem}_{number}");
+                name = format!("{base_name}_{number}");
             }
             result.extend(["${env:", &name, "}", part]);
             self.secrets.insert(name, path.join("::"));

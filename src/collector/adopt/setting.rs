@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use crate::collector::tree::{self, YamlNode, YamlValue};
 
-/// Deeper documents are not edited. This bounds the indentation, and so the size of the output.
+/// The maximum nesting depth of an editable document. It bounds the indentation, and therefore the size of the output.
 const DEPTH_MAX: usize = 24;
-/// YAML limits the length of implicit keys (`key: value`).
+/// The maximum length of a key. YAML limits the length of keys that are written as `key: value`.
 const KEY_BYTES_MAX: usize = 1000;
 
 /// The entries of a map.
@@ -30,11 +30,11 @@ impl SettingValue {
     /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which collectors never
     /// report.
     pub(super) fn parse(text: &str) -> Option<SettingValue> {
-        SettingValue::of(&tree::read(text, 0)?, DEPTH_MAX)
+        SettingValue::from_node(&tree::read(text, 0)?, DEPTH_MAX)
     }
 
-    fn of(node: &YamlNode, depth_left: usize) -> Option<SettingValue> {
-        let inner = |node| SettingValue::of(node, depth_left.checked_sub(1)?);
+    fn from_node(node: &YamlNode, depth_left: usize) -> Option<SettingValue> {
+        let convert_child = |node| SettingValue::from_node(node, depth_left.checked_sub(1)?);
         Some(match &node.value {
             YamlValue::Text(_) if node.is_plain && node.is_null() => SettingValue::Null,
             YamlValue::Text(text) if node.is_plain && !text.contains('\n') => {
@@ -42,14 +42,14 @@ impl SettingValue {
             }
             YamlValue::Text(text) => SettingValue::Quoted(text.clone()),
             YamlValue::List(items) => {
-                SettingValue::List(items.iter().map(inner).collect::<Option<_>>()?)
+                SettingValue::List(items.iter().map(convert_child).collect::<Option<_>>()?)
             }
             YamlValue::Map(entries) => {
                 let entries = entries.iter().map(|(key, value)| {
                     let key = key
                         .text()
                         .filter(|key| *key != "<<" && key.len() <= KEY_BYTES_MAX)?;
-                    Some((key.to_owned(), inner(value)?))
+                    Some((key.to_owned(), convert_child(value)?))
                 });
                 SettingValue::Map(entries.collect::<Option<_>>()?)
             }
@@ -104,12 +104,16 @@ impl SettingValue {
 
     /// Appends this value with its key. The line must already be indented by `depth` levels.
     pub(super) fn write_entry(&self, key: &str, depth: usize, out: &mut String) {
-        let is_word = key.starts_with(|c: char| c.is_ascii_alphabetic())
+        let is_plain_key = key.starts_with(|c: char| c.is_ascii_alphabetic())
             && key
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "_./-".contains(c))
             && !["true", "false", "null"].contains(&&*key.to_ascii_lowercase());
-        out.push_str(&if is_word { key.to_owned() } else { quoted(key) });
+        out.push_str(&if is_plain_key {
+            key.to_owned()
+        } else {
+            quoted(key)
+        });
         out.push(':');
         if self.is_empty() || self.text().is_some() {
             out.push(' ');
@@ -121,7 +125,7 @@ impl SettingValue {
     }
 
     fn write(&self, depth: usize, out: &mut String) {
-        let indent = |at: usize| "  ".repeat(if at == 0 { 0 } else { depth });
+        let indent = |index: usize| "  ".repeat(if index == 0 { 0 } else { depth });
         match self {
             Self::Null => out.push_str("null\n"),
             Self::Plain(text) => out.extend([text, "\n"]),
@@ -129,14 +133,14 @@ impl SettingValue {
             Self::List(items) if items.is_empty() => out.push_str("[]\n"),
             Self::Map(entries) if entries.is_empty() => out.push_str("{}\n"),
             Self::List(items) => {
-                for (at, item) in items.iter().enumerate() {
-                    out.extend([&indent(at), "- "]);
+                for (index, item) in items.iter().enumerate() {
+                    out.extend([&indent(index), "- "]);
                     item.write(depth + 1, out);
                 }
             }
             Self::Map(entries) => {
-                for (at, (key, value)) in entries.iter().enumerate() {
-                    out.push_str(&indent(at));
+                for (index, (key, value)) in entries.iter().enumerate() {
+                    out.push_str(&indent(index));
                     value.write_entry(key, depth, out);
                 }
             }

@@ -5,7 +5,7 @@ use super::defaults::{self, DEFAULTS};
 use super::setting::{SettingEntries, SettingValue};
 
 /// The attributes that the OpAMP extension detects automatically.
-const DETECTED: [&str; 7] = [
+const DETECTED_ATTRIBUTES: [&str; 7] = [
     "host.arch",
     "host.name",
     "os.description",
@@ -23,8 +23,9 @@ fn is_opamp(id: &str) -> bool {
 /// Removes the OpAMP extension and returns its settings. In a remote configuration, the extension would disconnect the
 /// collector from its supervisor.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
-    if let Some(SettingValue::List(started)) = root.map_mut(&["service"])?.get_mut("extensions") {
-        started.retain(|id| !id.text().is_some_and(is_opamp));
+    if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions")
+    {
+        enabled_ids.retain(|id| !id.text().is_some_and(is_opamp));
     }
     let extensions = root.map_mut(&["extensions"])?;
     let (_, extension) = extensions.iter().find(|(id, _)| is_opamp(id))?;
@@ -46,24 +47,27 @@ pub(super) fn remove_telemetry(
     labels: &RedactedLabels,
 ) {
     // With this option, the labels also contain the attributes that the configuration sets.
-    let are_labels_mixed = extension.is_true(&["agent_description", "include_resource_attributes"]);
-    let is_added = |name: &str, value: &SettingValue| {
+    let labels_include_resource =
+        extension.is_true(&["agent_description", "include_resource_attributes"]);
+    let is_added_by_supervisor = |name: &str, value: &SettingValue| {
         let is_label = labels
             .get(name)
             .is_some_and(|label| value.text() == Some(label));
         let is_custom_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
         name == INSTANCE_ID
-            || is_label && !is_custom_name && (!are_labels_mixed || DETECTED.contains(&name))
+            || is_label
+                && !is_custom_name
+                && (!labels_include_resource || DETECTED_ATTRIBUTES.contains(&name))
     };
     if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
-        flatten(resource);
+        flatten_attributes(resource);
         resource.retain(|name, value| {
             let is_schema = name == "schema_url"
                 && value
                     .text()
                     .is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
-            !is_schema && !is_added(name, value)
+            !is_schema && !is_added_by_supervisor(name, value)
         });
         if let Some(SettingValue::List(attributes)) = resource.get_mut("attributes") {
             attributes.retain(|attribute| {
@@ -71,15 +75,16 @@ pub(super) fn remove_telemetry(
             });
         }
     }
-    if let Some(added) = DEFAULTS.get(&["supervisor"]) {
-        defaults::remove(root, added);
+    if let Some(supervisor_settings) = DEFAULTS.get(&["supervisor"]) {
+        defaults::remove_matching(root, supervisor_settings);
     }
 }
 
-/// Turns the supervisor's list of attributes into plain entries. A supervisor merges plain entries with its own
-/// attributes, whereas a list replaces them. A list without the supervisor's attributes must come from the user's
-/// configuration, so it is kept.
-fn flatten(resource: &mut SettingEntries) {
+/// Turns the supervisor's list of attributes into plain entries.
+///
+/// A supervisor merges plain entries with its own attributes, whereas a list replaces them. A list without the
+/// supervisor's attributes must come from the user's configuration, so it is kept.
+fn flatten_attributes(resource: &mut SettingEntries) {
     let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;
     };

@@ -1,4 +1,5 @@
-//! Tests with reports in the form of collector 0.164. `tests/interop/adoption.rs` uses real ones.
+//! Tests of adoption with handwritten reports in the format of collector 0.164. `tests/interop/adoption.rs` uses
+//! reports from real collectors.
 
 use super::*;
 
@@ -74,7 +75,7 @@ fn adopt_files(files: &[(&str, &str)]) -> Adoption {
 }
 
 #[test]
-fn a_report_loses_defaults_secrets_and_identity_but_keeps_its_meaning() {
+fn defaults_secrets_and_identity_are_removed_from_a_report() {
     let adoption = adopt_files(&[("", REPORT)]);
     assert_eq!(adoption.files[0].1, ADOPTED);
     assert_eq!(
@@ -87,24 +88,27 @@ fn a_report_loses_defaults_secrets_and_identity_but_keeps_its_meaning() {
 
 #[test]
 fn the_raw_file_is_preferred_and_taken_literally() {
-    let adoption = adopt_files(&[("", "a: 1"), (RAW, REPORT)]);
+    let adoption = adopt_files(&[("", "a: 1"), (RAW_FILE_NAME, REPORT)]);
     let [(0, text)] = &adoption.files[..] else {
         panic!("{adoption:?}")
     };
-    for kept in ["grpc: null", "compression: gzip", "\"${x}"] {
-        assert!(text.contains(kept), "{text}");
+    for expected in ["grpc: null", "compression: gzip", "\"${x}"] {
+        assert!(text.contains(expected), "{text}");
     }
     assert!(!text.contains("opamp") && !text.contains("hunter22"));
 }
 
 #[test]
-fn lost_settings_are_gaps() {
+fn lost_settings_are_reported_as_gaps() {
     let lossy =
         "\nreceivers:\n  host_metrics: {timeout: 0s}\n  filelog: {operators: [{builder: {}}]}";
     let gaps = adopt_files(&[("", &REPORT.replace("\nreceivers:", lossy))]).gaps;
     assert!(gaps[0].contains("operators") && gaps[1].contains("scrapers"));
-    let many = adopt_files(&[("", &"- password: hunter22\n".repeat(LISTED_MAX + 1))]);
-    assert_eq!((many.secrets.len(), many.gaps.len()), (LISTED_MAX, 1));
+    let many_secrets = adopt_files(&[("", &"- password: hunter22\n".repeat(LIST_LEN_MAX + 1))]);
+    assert_eq!(
+        (many_secrets.secrets.len(), many_secrets.gaps.len()),
+        (LIST_LEN_MAX, 1)
+    );
 }
 
 #[test]

@@ -25,14 +25,20 @@ fn report(text: &str) -> CheckReport {
 fn errors(text: &str) -> Vec<(String, usize, usize)> {
     let findings = report(text).findings.into_iter();
     findings
-        .filter(|found| found.severity == Severity::Error)
-        .map(|found| (found.message, found.place.line, found.place.column))
+        .filter(|finding| finding.severity == Severity::Error)
+        .map(|finding| {
+            (
+                finding.message,
+                finding.location.line,
+                finding.location.column,
+            )
+        })
         .collect()
 }
 
 fn rules(text: &str) -> Vec<&'static str> {
     let findings = report(text).findings.into_iter();
-    findings.map(|found| found.rule).collect()
+    findings.map(|finding| finding.rule).collect()
 }
 
 #[test]
@@ -79,9 +85,9 @@ fn undefined_components_are_reported_with_their_position() {
         ),
     ] {
         let text = COMPLETE.replace(from, to);
-        let at = text.find(to).unwrap() + 1;
-        let line = text[..at].matches('\n').count() + 1;
-        let column = at - text[..at].rfind('\n').unwrap();
+        let offset = text.find(to).unwrap() + 1;
+        let line = text[..offset].matches('\n').count() + 1;
+        let column = offset - text[..offset].rfind('\n').unwrap();
         let message = format!("{message}, which is not defined");
         assert_eq!(errors(&text), [(message, line, column)], "{text}");
         assert!(rules(&text).contains(&"unused_component"), "{text}");
@@ -113,8 +119,8 @@ fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
         ),
     ] {
         let text = COMPLETE.replace(from, to);
-        let found: Vec<String> = errors(&text).into_iter().map(|(text, ..)| text).collect();
-        assert_eq!(found, [message], "{text}");
+        let messages: Vec<String> = errors(&text).into_iter().map(|(text, ..)| text).collect();
+        assert_eq!(messages, [message], "{text}");
     }
 }
 
@@ -129,7 +135,7 @@ fn memory_limiter_must_precede_batch() {
 }
 
 #[test]
-fn configurations_without_pipelines_are_found() {
+fn configurations_without_pipelines_are_reported() {
     for text in [
         "receivers: {otlp: }",
         "exporters: {debug: }\nservice:",
@@ -184,7 +190,7 @@ fn findings_are_limited() {
 }
 
 #[test]
-fn a_long_pipeline_takes_no_quadratic_time() {
+fn a_long_pipeline_is_not_checked_in_quadratic_time() {
     // With a linear search for each name, this takes many minutes.
     let names: Vec<_> = (0..20_000).map(|n| format!("r{n}")).collect();
     let (defined, used) = (names.join(":\n  "), names.join(", "));

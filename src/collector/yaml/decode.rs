@@ -1,5 +1,5 @@
-//! Validates parsed YAML by the rules of go-yaml without building values: keys must be unique, `<<`
-//! must merge maps, and top-level keys must be strings.
+//! Validates parsed YAML by the rules of go-yaml, the collector's parser, without building values: keys must be unique,
+//! `<<` must merge maps, and top-level keys must be strings.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -30,7 +30,7 @@ pub(super) enum NodeSummary {
 }
 
 impl NodeSummary {
-    fn is_value(self) -> bool {
+    fn has_content(self) -> bool {
         match self {
             Self::Null => false,
             Self::Scalar => true,
@@ -50,7 +50,7 @@ impl NodeSummary {
 /// Decodes one node and everything in it.
 #[derive(Clone, Copy)]
 pub(super) struct NodeDecoder<'a> {
-    nodes: &'a Cell<usize>,
+    node_count: &'a Cell<usize>,
     is_root: bool,
 }
 
@@ -64,25 +64,25 @@ impl<'a> NodeDecoder<'a> {
         document: yaml_serde::Deserializer<'_>,
         is_root: bool,
     ) -> Result<NodeSummary, (yaml_serde::Error, usize)> {
-        let nodes = Cell::new(0);
+        let node_count = Cell::new(0);
         let node = NodeDecoder {
-            nodes: &nodes,
+            node_count: &node_count,
             is_root,
         };
         let summary = node.deserialize(document);
-        summary.map_err(|error| (error, nodes.get()))
+        summary.map_err(|error| (error, node_count.get()))
     }
 
-    fn inner(self) -> NodeDecoder<'a> {
+    fn for_child(self) -> NodeDecoder<'a> {
         NodeDecoder {
             is_root: false,
             ..self
         }
     }
 
-    fn count<E: Error>(self) -> Result<(), E> {
-        self.nodes.set(self.nodes.get() + 1);
-        if self.nodes.get() > NODES_MAX {
+    fn count_node<E: Error>(self) -> Result<(), E> {
+        self.node_count.set(self.node_count.get() + 1);
+        if self.node_count.get() > NODES_MAX {
             return Err(E::custom("aliases make the document too large"));
         }
         Ok(())
@@ -103,7 +103,7 @@ impl<'de> DeserializeSeed<'de> for NodeDecoder<'_> {
     type Value = NodeSummary;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<NodeSummary, D::Error> {
-        self.count()?;
+        self.count_node()?;
         deserializer.deserialize_any(self)
     }
 }
@@ -160,7 +160,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<NodeSummary, A::Error> {
         let mut is_empty = true;
         let mut has_only_maps = true;
-        while let Some(item) = items.next_element_seed(self.inner())? {
+        while let Some(item) = items.next_element_seed(self.for_child())? {
             is_empty = false;
             has_only_maps &= matches!(item, NodeSummary::Map { .. });
         }
@@ -182,11 +182,11 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
             let Some(key) = entries.next_key_seed(key)? else {
                 break;
             };
-            let value = entries.next_value_seed(self.inner())?;
+            let value = entries.next_value_seed(self.for_child())?;
             if key == "<<" && !value.can_be_merged() {
                 return Err(A::Error::custom("`<<` merges maps, and this is not a map"));
             }
-            has_values |= value.is_value();
+            has_values |= value.has_content();
             keys.insert(key);
         }
         Ok(NodeSummary::Map {
@@ -204,7 +204,7 @@ struct KeyDecoder<'a> {
 
 impl KeyDecoder<'_> {
     fn new_key<E: Error>(&self, key: String) -> Result<String, E> {
-        self.map.count()?;
+        self.map.count_node()?;
         if self.seen_keys.contains(&key) {
             return Err(E::custom(format_args!("the key {key:?} is defined twice")));
         }
@@ -271,7 +271,7 @@ impl<'de> Visitor<'de> for KeyDecoder<'_> {
 
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<String, A::Error> {
         let (IgnoredAny, key) = tagged.variant()?;
-        let (seen_keys, map) = (self.seen_keys, self.map.inner());
+        let (seen_keys, map) = (self.seen_keys, self.map.for_child());
         let key = key.newtype_variant_seed(KeyDecoder { seen_keys, map })?;
         self.reject_at_root(key)
     }

@@ -1,7 +1,7 @@
 //! Parses YAML the way the collector does.
 //!
-//! go-yaml decodes the first document of a file, which must be a map with string keys. Both go-yaml
-//! and the parser used here derive from libyaml; `tests/interop/yaml.rs` compares them.
+//! The collector's parser, go-yaml, decodes the first document of a file, which must be a map with string keys. Both
+//! go-yaml and the parser used here derive from libyaml; `tests/interop/yaml.rs` compares them.
 //!
 //! Time and memory are bounded: nesting is checked before parsing, and the number of nodes during
 //! decoding.
@@ -53,7 +53,7 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     let next = documents.next();
     let has_more_documents = next.is_some();
     if let Some(next) = next {
-        look_ahead(next, &text)?;
+        check_start_of_next_document(next, &text)?;
     }
     Ok(YamlSummary {
         has_content: matches!(
@@ -69,12 +69,15 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
 
 /// Emulates go-yaml, which scans two tokens past the first document and fails on errors there. It
 /// ignores less-indented text that follows without a document marker.
-fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), SyntaxError> {
-    let Err((error, nodes)) = NodeDecoder::read(next, false) else {
+fn check_start_of_next_document(
+    next: yaml_serde::Deserializer<'_>,
+    text: &str,
+) -> Result<(), SyntaxError> {
+    let Err((error, decoded_nodes)) = NodeDecoder::read(next, false) else {
         return Ok(());
     };
     let parse_error = syntax_error(&error);
-    if nodes > 1 {
+    if decoded_nodes > 1 {
         return Ok(());
     }
     if parse_error.message.contains("<document start>") {

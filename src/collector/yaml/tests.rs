@@ -38,7 +38,7 @@ fn empty_files_are_detected() {
     }
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         let utf16: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(to_bytes).collect();
-        assert!(read(&utf16).expect("UTF-16").has_content);
+        assert!(read(&utf16).expect("UTF-16 should parse").has_content);
     }
 }
 
@@ -66,12 +66,12 @@ fn accepts_files_that_collectors_accept() {
     }
     assert!(
         read(b"a: 1\n---\nb: 2\n")
-            .expect("two documents")
+            .expect("two documents should parse")
             .has_more_documents
     );
     assert!(
         !read(b"---\na: 1\n...\n")
-            .expect("one document")
+            .expect("one document should parse")
             .has_more_documents
     );
 }
@@ -128,7 +128,7 @@ fn invalid_files_are_rejected_with_a_position() {
         );
         assert!(error.message.contains(message), "{file:?}: {error}");
     }
-    let error = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8");
+    let error = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8 should be rejected");
     assert_eq!((error.line, error.column), (2, 4));
     assert!(read(&[0xff, 0xfe, b'a']).is_err());
 }
@@ -151,6 +151,6 @@ fn hostile_files_are_refused_early() {
         "x,".repeat(9_000),
         "*a,".repeat(9_000)
     );
-    let error = read(many_aliases.as_bytes()).expect_err("81 million nodes");
+    let error = read(many_aliases.as_bytes()).expect_err("81 million nodes should be rejected");
     assert!(error.message.contains("too large"), "{error}");
 }

@@ -1,5 +1,5 @@
 //! Prepares a file for parsing: decodes it, checks its YAML version and nesting depth, and
-//! translates characters that the parser and go-yaml treat differently.
+//! translates characters that this crate's parser and go-yaml (the collector's parser) treat differently.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ const DEPTH_MAX: usize = 128;
 /// Maximum number of opening brackets after the point where [`check_depth`] fails to parse.
 const BRACKETS_MAX: usize = 1024;
 /// A substitute for characters that are plain text to go-yaml but not to the parser.
-const PLAIN: char = '\u{a789}';
+const SUBSTITUTE: char = '\u{a789}';
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
@@ -103,7 +103,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// text. In all other contexts, the replacements are ordinary text like the originals.
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
-    let mut copied = 0;
+    let mut copied_up_to = 0;
     let mut previous = ' ';
     // The last non-blank character on the line.
     let mut last_non_blank = '\n';
@@ -118,18 +118,18 @@ pub(super) fn translate(text: &str) -> Cow<'_, str> {
             last_non_blank = character;
         }
         let replacement = match character {
-            ':' if is_inside_word && next.is_some_and(|next| ",?[]{}".contains(next)) => PLAIN,
+            ':' if is_inside_word && next.is_some_and(|next| ",?[]{}".contains(next)) => SUBSTITUTE,
             '?' if is_inside_word || continues_scalar => '[',
-            '\u{feff}' => PLAIN,
+            '\u{feff}' => SUBSTITUTE,
             _ => continue,
         };
-        translated.push_str(&text[copied..at]);
+        translated.push_str(&text[copied_up_to..at]);
         translated.push(replacement);
-        copied = at + character.len_utf8();
+        copied_up_to = at + character.len_utf8();
     }
     if translated.is_empty() {
         return Cow::Borrowed(text);
     }
-    translated.push_str(&text[copied..]);
+    translated.push_str(&text[copied_up_to..]);
     Cow::Owned(translated)
 }

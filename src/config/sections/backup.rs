@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use url::Url;
 
-use super::history::secret;
+use super::history::display_secret;
 use crate::config::{
     Secret,
     key::{ConfigKey, DisplayValue, KeyStatus},
@@ -18,9 +18,9 @@ pub struct BackupSection {
     pub interval: Duration,
     /// The number of backups to keep.
     pub keep: u32,
-    /// A directory as the destination.
+    /// The directory to which backups are written.
     pub directory: Option<PathBuf>,
-    /// A bucket as the destination.
+    /// The bucket to which backups are uploaded.
     pub s3: S3Section,
 }
 
@@ -31,9 +31,9 @@ pub struct S3Section {
     pub endpoint: Option<Url>,
     /// The name of the bucket.
     pub bucket: Option<String>,
-    /// The start of all object keys.
+    /// The prefix of all object keys.
     pub prefix: Option<String>,
-    /// The region in signatures.
+    /// The S3 region with which requests are signed.
     pub region: String,
     /// Whether the bucket is part of the host name instead of the path.
     pub virtual_hosted: bool,
@@ -89,7 +89,7 @@ impl BackupSection {
 }
 
 /// Parses the URL of a service. The error omits the text, which may contain a password.
-fn endpoint(raw: &RawValue) -> Result<Url, String> {
+fn parse_endpoint(raw: &RawValue) -> Result<Url, String> {
     let is_origin = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.as_str() == url.origin().ascii_serialization() + "/"
@@ -101,122 +101,122 @@ fn endpoint(raw: &RawValue) -> Result<Url, String> {
 pub(super) const KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "backup.interval_seconds",
-        takes: "seconds, 1 to 604800",
+        accepts: "seconds, 1 to 604800",
         default: "21600",
-        meaning: "Time between scheduled backups. A backup counts as old after twice this time.",
-        effect: KeyStatus::Now,
+        description: "Time between scheduled backups. A backup counts as old after twice this time.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=604_800)
                 .map(|interval| config.backup.interval = interval)
         },
-        show: |config| DisplayValue::seconds(config.backup.interval),
+        get: |config| DisplayValue::seconds(config.backup.interval),
     },
     ConfigKey {
         name: "backup.keep",
-        takes: "number, 1 to 900",
+        accepts: "number, 1 to 900",
         default: "28",
-        meaning: "Number of scheduled backups of this cluster that are kept.",
-        effect: KeyStatus::Now,
+        description: "Number of scheduled backups of this cluster that are kept.",
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.count(1..=900).map(|keep| config.backup.keep = keep),
-        show: |config| DisplayValue::number(config.backup.keep),
+        get: |config| DisplayValue::number(config.backup.keep),
     },
     ConfigKey {
         name: "backup.directory",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "Existing directory for scheduled backups, shared by all nodes.",
-        effect: KeyStatus::Now,
+        description: "Existing directory for scheduled backups, shared by all nodes.",
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.path().map(|path| config.backup.directory = Some(path)),
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.backup.directory.as_deref(), DisplayValue::path)
         },
     },
     ConfigKey {
         name: "backup.s3.endpoint",
-        takes: "URL",
+        accepts: "URL",
         default: "none",
-        meaning: "S3-compatible service for scheduled backups, such as `https://s3.example`.",
-        effect: KeyStatus::Now,
-        set: |config, raw| endpoint(raw).map(|url| config.backup.s3.endpoint = Some(url)),
-        show: |config| {
+        description: "S3-compatible service for scheduled backups, such as `https://s3.example`.",
+        status: KeyStatus::Implemented,
+        set: |config, raw| parse_endpoint(raw).map(|url| config.backup.s3.endpoint = Some(url)),
+        get: |config| {
             DisplayValue::optional(config.backup.s3.endpoint.as_ref(), DisplayValue::text)
         },
     },
     ConfigKey {
         name: "backup.s3.bucket",
-        takes: "text",
+        accepts: "text",
         default: "none",
-        meaning: "Existing bucket at that service.",
-        effect: KeyStatus::Now,
+        description: "Existing bucket at that service.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.text()
                 .map(|text| config.backup.s3.bucket = Some(text.to_owned()))
         },
-        show: |config| DisplayValue::optional(config.backup.s3.bucket.as_ref(), DisplayValue::text),
+        get: |config| DisplayValue::optional(config.backup.s3.bucket.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "backup.s3.prefix",
-        takes: "text",
+        accepts: "text",
         default: "none",
-        meaning: "Start of all object keys, such as `ampora/prod/`.",
-        effect: KeyStatus::Now,
+        description: "Start of all object keys, such as `ampora/prod/`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.text()
                 .map(|text| config.backup.s3.prefix = Some(text.to_owned()))
         },
-        show: |config| DisplayValue::optional(config.backup.s3.prefix.as_ref(), DisplayValue::text),
+        get: |config| DisplayValue::optional(config.backup.s3.prefix.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "backup.s3.region",
-        takes: "text",
+        accepts: "text",
         default: "us-east-1",
-        meaning: "Region of the bucket.",
-        effect: KeyStatus::Now,
+        description: "Region of the bucket.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.text()
                 .map(|text| text.clone_into(&mut config.backup.s3.region))
         },
-        show: |config| DisplayValue::text(&config.backup.s3.region),
+        get: |config| DisplayValue::text(&config.backup.s3.region),
     },
     ConfigKey {
         name: "backup.s3.virtual_hosted",
-        takes: "`true`, `false`",
+        accepts: "`true`, `false`",
         default: "false",
-        meaning: "Whether the bucket is part of the host name instead of the path.",
-        effect: KeyStatus::Now,
+        description: "Whether the bucket is part of the host name instead of the path.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.flag()
                 .map(|flag| config.backup.s3.virtual_hosted = flag)
         },
-        show: |config| DisplayValue::Flag(config.backup.s3.virtual_hosted),
+        get: |config| DisplayValue::Flag(config.backup.s3.virtual_hosted),
     },
     ConfigKey {
         name: "backup.s3.access_key_id",
-        takes: "text",
+        accepts: "text",
         default: "none",
-        meaning: "Access key that may put, list and delete objects below the prefix.",
-        effect: KeyStatus::Now,
+        description: "Access key that may put, list and delete objects below the prefix.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.text()
                 .map(|text| config.backup.s3.access_key_id = Some(text.to_owned()))
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.backup.s3.access_key_id.as_ref(), DisplayValue::text)
         },
     },
     ConfigKey {
         name: "backup.s3.secret_access_key",
-        takes: "text, secret",
+        accepts: "text, secret",
         default: "none",
-        meaning: "Secret of that access key.",
-        effect: KeyStatus::Now,
+        description: "Secret of that access key.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.secret()
                 .map(|key| config.backup.s3.secret_access_key = Some(key))
         },
-        show: |config| {
+        get: |config| {
             let s3 = &config.backup.s3;
-            secret(
+            display_secret(
                 s3.secret_access_key.as_ref(),
                 s3.secret_access_key_file.as_ref(),
             )
@@ -224,17 +224,17 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "backup.s3.secret_access_key_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File that holds `backup.s3.secret_access_key`.",
-        effect: KeyStatus::Now,
+        description: "File that holds `backup.s3.secret_access_key`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, key) = raw.secret_file()?;
             config.backup.s3.secret_access_key_file = Some(path);
             config.backup.s3.secret_access_key = Some(key);
             Ok(())
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(
                 config.backup.s3.secret_access_key_file.as_deref(),
                 DisplayValue::path,

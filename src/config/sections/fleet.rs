@@ -5,17 +5,17 @@ use std::{path::PathBuf, time::Duration};
 
 use ampora_raft::consensus::LogLimits;
 
-use super::history::secret;
+use super::history::display_secret;
 use crate::config::{
     key::{ConfigKey, DisplayValue, KeyStatus},
     raw::{RawValue, Value},
     secret::Secret,
 };
 
-/// Ten years. A larger value is probably in the wrong unit.
+/// The upper limit of `agents.forget_after_seconds`: ten years. A larger value is probably in the wrong unit.
 const FORGET_SECONDS_MAX: u64 = 315_360_000;
 
-/// The log must hold at least two purge steps.
+/// The lower limit of `cluster.log_max_bytes`. The log is purged in steps and must be large enough for two of them.
 const LOG_BYTES_MIN: u64 = 8 * 1024 * 1024;
 const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
@@ -26,8 +26,8 @@ pub struct AgentsSection {
     pub max: u32,
     /// Maximum number of agents per enrollment token.
     pub max_per_token: Option<u32>,
-    /// How long a disconnected agent is retained; zero means forever, `None` a week. Agents that
-    /// never had a configuration or a label are retained for at most a day.
+    /// How long a disconnected agent is retained; zero means forever, and `None` means a week. Agents that never had a
+    /// configuration or a label are retained for at most a day.
     pub forget_after: Option<Duration>,
 }
 
@@ -46,7 +46,7 @@ impl Default for AgentsSection {
 pub struct RolloutSection {
     /// The number of failing agents that quarantines a version in a group.
     pub quarantine_failures: u32,
-    /// How long slow start waits for an agent to confirm.
+    /// How long a gradual rollout (slow start) waits for an agent to confirm the new version.
     pub confirm_timeout: Duration,
     /// The URL that is notified of quarantines.
     pub webhook_url: Option<Secret<String>>,
@@ -65,12 +65,12 @@ impl Default for RolloutSection {
     }
 }
 
-/// Membership.
+/// Settings for cluster membership and the replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSection {
     /// The name under which other clusters know this one.
     pub name: Option<String>,
-    /// Maximum number of voters; odd.
+    /// Maximum number of voters, which must be odd.
     pub voters: u32,
     /// How much of the log is retained for lagging members.
     pub log: LogLimits,
@@ -113,12 +113,12 @@ impl Default for ClusterSection {
     }
 }
 
-/// Leases.
+/// The durations of leases, which are rights that a node holds for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DispatchSection {
-    /// Duration of the liveness lease, which determines the failover time.
+    /// Duration of the lease that a node must renew to count as live. It determines the failover time.
     pub ownership_ttl: Duration,
-    /// Duration of named leases.
+    /// Duration of a named lease, which entitles one node to run a background task for the whole cluster.
     pub leader_lease: Duration,
 }
 
@@ -134,7 +134,8 @@ impl Default for DispatchSection {
 /// Maximum number of seeds: seven voters and some learners.
 const SEEDS_MAX: usize = 16;
 
-/// Minimum length of `cluster.secret`. Its public key is visible, so guesses can be tested offline.
+/// Minimum length of `cluster.secret`. The public key derived from the secret is visible, so an attacker can test
+/// guesses offline.
 const SECRET_BYTES_MIN: usize = 32;
 
 fn seeds(raw: &RawValue) -> Result<Vec<String>, String> {
@@ -148,7 +149,7 @@ fn seeds(raw: &RawValue) -> Result<Vec<String>, String> {
     };
     seeds
         .into_iter()
-        .map(|seed| address(seed).reachable())
+        .map(|seed| address(seed).host_and_port())
         .collect()
 }
 
@@ -172,79 +173,79 @@ fn webhook_url(secret: Secret<String>) -> Result<Secret<String>, String> {
 pub(super) const KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "agents.max",
-        takes: "number, 1 to 10000000",
+        accepts: "number, 1 to 10000000",
         default: "250000",
-        meaning: "Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE and are \
+        description: "Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE and are \
              counted.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.count(1..=10_000_000).map(|max| config.agents.max = max),
-        show: |config| DisplayValue::number(config.agents.max),
+        get: |config| DisplayValue::number(config.agents.max),
     },
     ConfigKey {
         name: "agents.max_per_token",
-        takes: "number, 1 to 10000000",
+        accepts: "number, 1 to 10000000",
         default: "200000",
-        meaning: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
+        description: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
              `agents.max`. Further agents replace disconnected ones, or receive UNAVAILABLE and are counted.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=10_000_000)
                 .map(|max| config.agents.max_per_token = Some(max))
         },
-        show: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
+        get: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
     },
     ConfigKey {
         name: "agents.forget_after_seconds",
-        takes: "seconds, 0 to 315360000",
+        accepts: "seconds, 0 to 315360000",
         default: "604800 (agents that never had a configuration or a label: 86400)",
-        meaning: "Time after which a disconnected agent is removed; at most a day if it never had a \
+        description: "Time after which a disconnected agent is removed; at most a day if it never had a \
              configuration or a label. 0 disables removal.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(0..=FORGET_SECONDS_MAX)
                 .map(|after| config.agents.forget_after = Some(after))
         },
-        show: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
+        get: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
     },
     ConfigKey {
         name: "rollout.quarantine_failures",
-        takes: "number, 1 to 1000",
+        accepts: "number, 1 to 1000",
         default: "3",
-        meaning: "Number of failing agents that quarantines a version in a group until an operator \
+        description: "Number of failing agents that quarantines a version in a group until an operator \
              lifts the quarantine. A settled version must also fail on 5 % of the connected \
              agents.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=1_000)
                 .map(|failures| config.rollout.quarantine_failures = failures)
         },
-        show: |config| DisplayValue::number(config.rollout.quarantine_failures),
+        get: |config| DisplayValue::number(config.rollout.quarantine_failures),
     },
     ConfigKey {
         name: "rollout.confirm_timeout_seconds",
-        takes: "seconds, 1 to 86400",
+        accepts: "seconds, 1 to 86400",
         default: "60",
-        meaning: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
+        description: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
              batch without enlarging the next one.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=86_400)
                 .map(|timeout| config.rollout.confirm_timeout = timeout)
         },
-        show: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
+        get: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
     },
     ConfigKey {
         name: "rollout.webhook_url",
-        takes: "URL, secret",
+        accepts: "URL, secret",
         default: "none",
-        meaning: "Receives a POST request with JSON when a version is quarantined. Set it on every node.",
-        effect: KeyStatus::Now,
+        description: "Receives a POST request with JSON when a version is quarantined. Set it on every node.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             config.rollout.webhook_url = Some(webhook_url(raw.secret()?)?);
             Ok(())
         },
-        show: |config| {
-            secret(
+        get: |config| {
+            display_secret(
                 config.rollout.webhook_url.as_ref(),
                 config.rollout.webhook_url_file.as_ref(),
             )
@@ -252,17 +253,17 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "rollout.webhook_url_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File that holds `rollout.webhook_url`.",
-        effect: KeyStatus::Now,
+        description: "File that holds `rollout.webhook_url`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, text) = raw.secret_file()?;
             config.rollout.webhook_url = Some(webhook_url(text)?);
             config.rollout.webhook_url_file = Some(path);
             Ok(())
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(
                 config.rollout.webhook_url_file.as_deref(),
                 DisplayValue::path,
@@ -271,25 +272,25 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "cluster.name",
-        takes: "a-z, 0-9 and -, ≤ 31 bytes",
+        accepts: "a-z, 0-9 and -, ≤ 31 bytes",
         default: "none",
-        meaning: "The name of this cluster among regions. The first invitation stores it in the log; \
+        description: "The name of this cluster among regions. The first invitation stores it in the log; \
              without it, the cluster takes the name that the other side uses.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let name = raw.text()?;
             crate::config::check_cluster_name(name)?;
             config.cluster.name = Some(name.to_owned());
             Ok(())
         },
-        show: |config| DisplayValue::optional(config.cluster.name.as_deref(), DisplayValue::text),
+        get: |config| DisplayValue::optional(config.cluster.name.as_deref(), DisplayValue::text),
     },
     ConfigKey {
         name: "cluster.voters",
-        takes: "odd number, 1 to 7",
+        accepts: "odd number, 1 to 7",
         default: "5",
-        meaning: "Maximum number of voters. A second node stays a learner until a third one joins.",
-        effect: KeyStatus::Now,
+        description: "Maximum number of voters. A second node stays a learner until a third one joins.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let voters = raw.count(1..=7)?;
             if voters % 2 == 0 {
@@ -300,27 +301,27 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.cluster.voters = voters;
             Ok(())
         },
-        show: |config| DisplayValue::number(config.cluster.voters),
+        get: |config| DisplayValue::number(config.cluster.voters),
     },
     ConfigKey {
         name: "cluster.join",
-        takes: "join token, or host:port",
+        accepts: "join token, or host:port",
         default: "none",
-        meaning: "The cluster to join at the first start: a token from `ampora cluster join-token`, \
+        description: "The cluster to join at the first start: a token from `ampora cluster join-token`, \
              or a member's address together with `cluster.join_token_file`. A member also uses it \
              to find peers whose addresses have changed.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
-            let by = if raw.text()?.starts_with(JOIN_TOKEN_PREFIX) {
+            let join_by = if raw.text()?.starts_with(JOIN_TOKEN_PREFIX) {
                 raw.secret().map(JoinBy::Token)?
             } else {
-                raw.reachable().map(JoinBy::Address)?
+                raw.host_and_port().map(JoinBy::Address)?
             };
-            config.cluster.join = Some(by);
+            config.cluster.join = Some(join_by);
             Ok(())
         },
-        show: |config| {
-            DisplayValue::optional(config.cluster.join.as_ref(), |by| match by {
+        get: |config| {
+            DisplayValue::optional(config.cluster.join.as_ref(), |join_by| match join_by {
                 JoinBy::Token(_) => DisplayValue::Redacted,
                 JoinBy::Address(address) => DisplayValue::text(address),
             })
@@ -328,15 +329,15 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "cluster.join_token_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File with the join token; read when the node joins.",
-        effect: KeyStatus::Now,
+        description: "File with the join token; read when the node joins.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.cluster.join_token_file = Some(path))
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.cluster.join_token_file.as_ref(), |path| {
                 DisplayValue::path(path)
             })
@@ -344,29 +345,29 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "cluster.seeds",
-        takes: "list of host:port, ≤ 16",
+        accepts: "list of host:port, ≤ 16",
         default: "none",
-        meaning: "The `peer.advertise` of every node, in the same order on all of them. Empty nodes \
+        description: "The `peer.advertise` of every node, in the same order on all of them. Empty nodes \
              then form or join the cluster without tokens. Requires `cluster.secret`.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| seeds(raw).map(|seeds| config.cluster.seeds = seeds),
-        show: |config| match &config.cluster.seeds[..] {
+        get: |config| match &config.cluster.seeds[..] {
             [] => DisplayValue::Unset,
             seeds => DisplayValue::List(seeds.to_vec()),
         },
     },
     ConfigKey {
         name: "cluster.secret",
-        takes: "text, ≥ 32 bytes, secret",
+        accepts: "text, ≥ 32 bytes, secret",
         default: "none",
-        meaning: "Random text that all seeds share. It allows joining the cluster and reading all its data.",
-        effect: KeyStatus::Now,
+        description: "Random text that all seeds share. It allows joining the cluster and reading all its data.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             config.cluster.secret = Some(cluster_secret(raw.secret()?)?);
             Ok(())
         },
-        show: |config| {
-            secret(
+        get: |config| {
+            display_secret(
                 config.cluster.secret.as_ref(),
                 config.cluster.secret_file.as_ref(),
             )
@@ -374,69 +375,69 @@ pub(super) const KEYS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "cluster.secret_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File that holds `cluster.secret`.",
-        effect: KeyStatus::Now,
+        description: "File that holds `cluster.secret`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, text) = raw.secret_file()?;
             config.cluster.secret = Some(cluster_secret(text)?);
             config.cluster.secret_file = Some(path);
             Ok(())
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.cluster.secret_file.as_deref(), DisplayValue::path)
         },
     },
     ConfigKey {
         name: "cluster.log_max_bytes",
-        takes: "bytes, 8388608 to 68719476736",
+        accepts: "bytes, 8388608 to 68719476736",
         default: "536870912",
-        meaning: "Size of the log retained for lagging members. A member that is further behind \
+        description: "Size of the log retained for lagging members. A member that is further behind \
              receives a snapshot.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
                 .map(|bytes| config.cluster.log.bytes = bytes)
         },
-        show: |config| DisplayValue::number(config.cluster.log.bytes),
+        get: |config| DisplayValue::number(config.cluster.log.bytes),
     },
     ConfigKey {
         name: "cluster.log_max_entries",
-        takes: "number, 1000 to 10000000",
+        accepts: "number, 1000 to 10000000",
         default: "100000",
-        meaning: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
+        description: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
              is reached first.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(1_000..=10_000_000)
                 .map(|entries| config.cluster.log.entries = entries)
         },
-        show: |config| DisplayValue::number(config.cluster.log.entries),
+        get: |config| DisplayValue::number(config.cluster.log.entries),
     },
     ConfigKey {
         name: "dispatch.ownership_ttl_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "10",
-        meaning: "Duration of the liveness lease: the time after which a failed node loses ownership \
+        description: "Duration of the liveness lease: the time after which a failed node loses ownership \
              of its agents.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|ttl| config.dispatch.ownership_ttl = ttl)
         },
-        show: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
+        get: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
     },
     ConfigKey {
         name: "dispatch.leader_lease_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "10",
-        meaning: "Duration of a named lease.",
-        effect: KeyStatus::Now,
+        description: "Duration of a named lease.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|lease| config.dispatch.leader_lease = lease)
         },
-        show: |config| DisplayValue::seconds(config.dispatch.leader_lease),
+        get: |config| DisplayValue::seconds(config.dispatch.leader_lease),
     },
 ];

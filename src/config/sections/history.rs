@@ -14,7 +14,7 @@ use crate::config::{
 /// A hundred years, in days.
 const RETENTION_DAYS_MAX: u32 = 36_500;
 
-/// Smallest spool that holds a minute of a fleet of 10 000 agents.
+/// The minimum size of the spool, the local files that store history. It holds one minute of events from 10 000 agents.
 const SPOOL_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
 /// How a connection to Postgres is protected.
@@ -51,7 +51,7 @@ pub struct PostgresSection {
     pub read_url_file: Option<PathBuf>,
     /// Maximum number of connections from this node to each server.
     pub max_pool_size: u32,
-    /// `None` means `verify-full`, except on loopback.
+    /// The TLS mode. `None` means `verify-full`, except on loopback.
     pub tls: Option<PostgresTls>,
 }
 
@@ -71,7 +71,7 @@ impl Default for PostgresSection {
 /// The status history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistorySection {
-    /// Cap of the node-local spool.
+    /// The target size of the spool, the files in which this node stores history.
     pub spool_max_bytes: u64,
     /// Days after which history is deleted.
     pub retention_days: u32,
@@ -101,10 +101,10 @@ impl Default for AuditSection {
     }
 }
 
-/// The live stream.
+/// Settings of the API's event stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveSection {
-    /// Window in which changes are coalesced.
+    /// The period within which changes are combined before they are sent.
     pub coalesce: Duration,
 }
 
@@ -117,7 +117,7 @@ impl Default for LiveSection {
 }
 
 /// Validates a connection URL. The error omits the URL, which may contain a password.
-fn checked_url(secret: Secret<String>) -> Result<Secret<String>, String> {
+fn validate_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     match check_url(secret.expose()) {
         Ok(()) => Ok(secret),
         Err(error) => Err(format!(
@@ -127,16 +127,19 @@ fn checked_url(secret: Secret<String>) -> Result<Secret<String>, String> {
 }
 
 fn url(raw: &RawValue) -> Result<Secret<String>, String> {
-    checked_url(raw.secret()?)
+    validate_url(raw.secret()?)
 }
 
 fn url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
     let (path, secret) = raw.secret_file()?;
-    checked_url(secret).map(|secret| (path, secret))
+    validate_url(secret).map(|secret| (path, secret))
 }
 
 /// Displays a secret as redacted, or as unset if it came from a `…_file` key.
-pub(super) fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValue {
+pub(super) fn display_secret(
+    value: Option<&Secret<String>>,
+    file: Option<&PathBuf>,
+) -> DisplayValue {
     match (value, file) {
         (Some(_), None) => DisplayValue::Redacted,
         (_, Some(_)) | (None, None) => DisplayValue::Unset,
@@ -146,14 +149,14 @@ pub(super) fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> 
 pub(super) const POSTGRES: &[ConfigKey] = &[
     ConfigKey {
         name: "postgres.url",
-        takes: "URL, secret",
+        accepts: "URL, secret",
         default: "none",
-        meaning: "Postgres 14 or newer for history, such as `postgres://user:password@host/database?sslrootcert=/etc/ca.pem`; without it \
+        description: "Postgres 14 or newer for history, such as `postgres://user:password@host/database?sslrootcert=/etc/ca.pem`; without it \
                   history is embedded.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| url(raw).map(|url| config.postgres.url = Some(url)),
-        show: |config| {
-            secret(
+        get: |config| {
+            display_secret(
                 config.postgres.url.as_ref(),
                 config.postgres.url_file.as_ref(),
             )
@@ -161,17 +164,17 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "postgres.url_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File that holds `postgres.url`.",
-        effect: KeyStatus::Now,
+        description: "File that holds `postgres.url`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, url) = url_file(raw)?;
             config.postgres.url_file = Some(path);
             config.postgres.url = Some(url);
             Ok(())
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.postgres.url_file.as_ref(), |path| {
                 DisplayValue::path(path)
             })
@@ -179,14 +182,14 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "postgres.read_url",
-        takes: "URL, secret",
+        accepts: "URL, secret",
         default: "none",
-        meaning: "Read replica for the dashboard and history queries, used while it lags by at most \
+        description: "Read replica for the dashboard and history queries, used while it lags by at most \
              10 s.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| url(raw).map(|url| config.postgres.read_url = Some(url)),
-        show: |config| {
-            secret(
+        get: |config| {
+            display_secret(
                 config.postgres.read_url.as_ref(),
                 config.postgres.read_url_file.as_ref(),
             )
@@ -194,17 +197,17 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "postgres.read_url_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "File that holds `postgres.read_url`.",
-        effect: KeyStatus::Now,
+        description: "File that holds `postgres.read_url`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, url) = url_file(raw)?;
             config.postgres.read_url_file = Some(path);
             config.postgres.read_url = Some(url);
             Ok(())
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.postgres.read_url_file.as_ref(), |path| {
                 DisplayValue::path(path)
             })
@@ -212,28 +215,28 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "postgres.max_pool_size",
-        takes: "number, 1 to 1000",
+        accepts: "number, 1 to 1000",
         default: "20",
-        meaning: "Maximum number of connections from this node to the primary, and to the replica.",
-        effect: KeyStatus::Now,
+        description: "Maximum number of connections from this node to the primary, and to the replica.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=1_000)
                 .map(|size| config.postgres.max_pool_size = size)
         },
-        show: |config| DisplayValue::number(config.postgres.max_pool_size),
+        get: |config| DisplayValue::number(config.postgres.max_pool_size),
     },
     ConfigKey {
         name: "postgres.tls",
-        takes: "`disable`, `require`, `verify-ca`, `verify-full`",
+        accepts: "`disable`, `require`, `verify-ca`, `verify-full`",
         default: "`verify-full` off loopback",
-        meaning: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
+        description: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
              to no TLS.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.one_of(&POSTGRES_TLS)
                 .map(|tls| config.postgres.tls = Some(tls))
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.postgres.tls, |tls| {
                 let name = POSTGRES_TLS.iter().find(|(_, value)| *value == tls);
                 DisplayValue::optional(name, |(name, _)| DisplayValue::text(name))
@@ -242,55 +245,55 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
 ];
 
-pub(super) const STREAMS: &[ConfigKey] = &[
+pub(super) const HISTORY_AUDIT_AND_LIVE: &[ConfigKey] = &[
     ConfigKey {
         name: "history.spool_max_bytes",
-        takes: "bytes, ≥ 16777216",
+        accepts: "bytes, ≥ 16777216",
         default: "1073741824",
-        meaning: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
+        description: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
              store reclaims space late. Usage may temporarily reach twice the target.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(SPOOL_BYTES_MIN..=u64::MAX)
                 .map(|bytes| config.history.spool_max_bytes = bytes)
         },
-        show: |config| DisplayValue::Number(config.history.spool_max_bytes),
+        get: |config| DisplayValue::Number(config.history.spool_max_bytes),
     },
     ConfigKey {
         name: "history.retention_days",
-        takes: "days, 1 to 36500",
+        accepts: "days, 1 to 36500",
         default: "30",
-        meaning: "Days after which status history is deleted.",
-        effect: KeyStatus::Now,
+        description: "Days after which status history is deleted.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.history.retention_days = days)
         },
-        show: |config| DisplayValue::number(config.history.retention_days),
+        get: |config| DisplayValue::number(config.history.retention_days),
     },
     ConfigKey {
         name: "audit.retention_days",
-        takes: "days, 1 to 36500",
+        accepts: "days, 1 to 36500",
         default: "365",
-        meaning: "Days after which audit records are deleted.",
-        effect: KeyStatus::Now,
+        description: "Days after which audit records are deleted.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.audit.retention_days = days)
         },
-        show: |config| DisplayValue::number(config.audit.retention_days),
+        get: |config| DisplayValue::number(config.audit.retention_days),
     },
     ConfigKey {
         name: "live.coalesce_ms",
-        takes: "milliseconds, 10 to 10000",
+        accepts: "milliseconds, 10 to 10000",
         default: "250",
-        meaning: "Window in which changes of the live stream are coalesced.",
-        effect: KeyStatus::Now,
+        description: "Window in which changes of the live stream are coalesced.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.millis(10..=10_000)
                 .map(|window| config.live.coalesce = window)
         },
-        show: |config| {
+        get: |config| {
             let millis = config.live.coalesce.as_millis();
             DisplayValue::Number(u64::try_from(millis).unwrap_or(u64::MAX))
         },
@@ -303,7 +306,7 @@ mod tests {
 
     #[test]
     fn postgres_urls_are_validated_on_load() {
-        let checked = |url: &str| checked_url(Secret::new(url.to_owned()));
+        let checked = |url: &str| validate_url(Secret::new(url.to_owned()));
         for good in [
             "postgres:///d?host=/run/postgresql&user=u",
             "postgres://u:p@/d?host=/cloudsql/a:b",

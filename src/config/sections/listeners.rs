@@ -50,7 +50,7 @@ pub struct AdminSection {
     pub hosts: Vec<String>,
     /// The address of the dashboard in browsers, without a trailing slash.
     pub public_url: Option<String>,
-    /// Whether trusted proxies may name the user and the role.
+    /// Whether trusted proxies may set the user and the role in request headers.
     pub proxy_auth: bool,
 }
 
@@ -91,7 +91,7 @@ impl Default for PeerSection {
 pub struct MetricsSection {
     /// Whether `/metrics` requires a token.
     pub auth: Auth,
-    /// `None` leaves both on the admin listener.
+    /// The address of the separate listener. With `None`, the admin listener serves `/metrics` and `/health/*`.
     pub listen: Option<SocketAddr>,
     /// Allows a non-loopback address.
     pub insecure: bool,
@@ -111,7 +111,7 @@ pub(super) const fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
 }
 
-pub(super) fn networks(raw: &RawValue) -> Result<Vec<IpNetwork>, String> {
+pub(super) fn parse_networks(raw: &RawValue) -> Result<Vec<IpNetwork>, String> {
     let items = raw.list();
     if items.len() > TRUSTED_PROXIES_MAX {
         return Err(format!("expected at most {TRUSTED_PROXIES_MAX} networks"));
@@ -152,149 +152,158 @@ fn public_url(raw: &RawValue) -> Result<String, String> {
     })
 }
 
-pub(super) fn network_texts(networks: &[IpNetwork]) -> DisplayValue {
+pub(super) fn display_networks(networks: &[IpNetwork]) -> DisplayValue {
     if networks.is_empty() {
         return DisplayValue::Unset;
     }
     DisplayValue::List(networks.iter().map(ToString::to_string).collect())
 }
 
-pub(super) fn file(path: Option<&PathBuf>) -> DisplayValue {
+pub(super) fn display_path(path: Option<&PathBuf>) -> DisplayValue {
     DisplayValue::optional(path, |path| DisplayValue::path(path))
 }
 
 pub(super) const ADMIN: &[ConfigKey] = &[
     ConfigKey {
         name: "admin.listen",
-        takes: "address",
+        accepts: "address",
         default: "127.0.0.1:4321",
-        meaning: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
+        description: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
              requires TLS or `admin.insecure: true`.",
-        effect: KeyStatus::Now,
-        set: |config, raw| raw.listener().map(|listen| config.admin.listen = listen),
-        show: |config| DisplayValue::text(config.admin.listen),
+        status: KeyStatus::Implemented,
+        set: |config, raw| {
+            raw.socket_address()
+                .map(|listen| config.admin.listen = listen)
+        },
+        get: |config| DisplayValue::text(config.admin.listen),
     },
     ConfigKey {
         name: "admin.insecure",
-        takes: "`true`, `false`",
+        accepts: "`true`, `false`",
         default: "false",
-        meaning: "Allows the admin listener on a network without TLS. Tokens are then sent unencrypted.",
-        effect: KeyStatus::Now,
+        description: "Allows the admin listener on a network without TLS. Tokens are then sent unencrypted.",
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.flag().map(|insecure| config.admin.insecure = insecure),
-        show: |config| DisplayValue::Flag(config.admin.insecure),
+        get: |config| DisplayValue::Flag(config.admin.insecure),
     },
     ConfigKey {
         name: "admin.tls.cert_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "Certificate chain of this listener, PEM.",
-        effect: KeyStatus::Now,
+        description: "Certificate chain of this listener, PEM.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.admin.tls.cert_file = Some(path))
         },
-        show: |config| file(config.admin.tls.cert_file.as_ref()),
+        get: |config| display_path(config.admin.tls.cert_file.as_ref()),
     },
     ConfigKey {
         name: "admin.tls.key_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "Private key of this listener, PEM.",
-        effect: KeyStatus::Now,
+        description: "Private key of this listener, PEM.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.admin.tls.key_file = Some(path))
         },
-        show: |config| file(config.admin.tls.key_file.as_ref()),
+        get: |config| display_path(config.admin.tls.key_file.as_ref()),
     },
     ConfigKey {
         name: "admin.tls.client_ca_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "CA certificates, PEM. If set, operators must present a client certificate.",
-        effect: KeyStatus::Now,
+        description: "CA certificates, PEM. If set, operators must present a client certificate.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.admin.tls.client_ca_file = Some(path))
         },
-        show: |config| file(config.admin.tls.client_ca_file.as_ref()),
+        get: |config| display_path(config.admin.tls.client_ca_file.as_ref()),
     },
     ConfigKey {
         name: "admin.trusted_proxies",
-        takes: "list of networks",
+        accepts: "list of networks",
         default: "none",
-        meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
-        effect: KeyStatus::Now,
-        set: |config, raw| networks(raw).map(|list| config.admin.trusted_proxies = list),
-        show: |config| network_texts(&config.admin.trusted_proxies),
+        description: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
+        status: KeyStatus::Implemented,
+        set: |config, raw| parse_networks(raw).map(|list| config.admin.trusted_proxies = list),
+        get: |config| display_networks(&config.admin.trusted_proxies),
     },
     ConfigKey {
         name: "admin.hosts",
-        takes: "list of names",
+        accepts: "list of names",
         default: "none",
-        meaning: "Host names accepted without TLS, such as `ampora.example.com` behind a proxy. IP \
+        description: "Host names accepted without TLS, such as `ampora.example.com` behind a proxy. IP \
              addresses, `localhost` and the node's name are always accepted; other names get \
              status 421.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| hosts(raw).map(|hosts| config.admin.hosts = hosts),
-        show: |config| match &config.admin.hosts[..] {
+        get: |config| match &config.admin.hosts[..] {
             [] => DisplayValue::Unset,
             hosts => DisplayValue::List(hosts.to_vec()),
         },
     },
     ConfigKey {
         name: "admin.public_url",
-        takes: "URL",
+        accepts: "URL",
         default: "the address of the request",
-        meaning: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
-        effect: KeyStatus::Now,
+        description: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| public_url(raw).map(|url| config.admin.public_url = Some(url)),
-        show: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
+        get: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "admin.proxy_auth",
-        takes: "`true`, `false`",
+        accepts: "`true`, `false`",
         default: "false",
-        meaning: "Lets `admin.trusted_proxies` name the user in `X-Forwarded-User` and the role in `X-Forwarded-Role`. They must replace both headers in every request.",
-        effect: KeyStatus::Now,
+        description: "Lets `admin.trusted_proxies` name the user in `X-Forwarded-User` and the role in `X-Forwarded-Role`. They must replace both headers in every request.",
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.flag().map(|is_on| config.admin.proxy_auth = is_on),
-        show: |config| DisplayValue::Flag(config.admin.proxy_auth),
+        get: |config| DisplayValue::Flag(config.admin.proxy_auth),
     },
 ];
 
 pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
     ConfigKey {
         name: "peer.listen",
-        takes: "address",
+        accepts: "address",
         default: "127.0.0.1:4322",
-        meaning: "Address for connections from other nodes. The listener stays closed until a join \
+        description: "Address for connections from other nodes. The listener stays closed until a join \
              token is issued or used.",
-        effect: KeyStatus::Now,
-        set: |config, raw| raw.listener().map(|listen| config.peer.listen = listen),
-        show: |config| DisplayValue::text(config.peer.listen),
+        status: KeyStatus::Implemented,
+        set: |config, raw| {
+            raw.socket_address()
+                .map(|listen| config.peer.listen = listen)
+        },
+        get: |config| DisplayValue::text(config.peer.listen),
     },
     ConfigKey {
         name: "peer.advertise",
-        takes: "host:port",
+        accepts: "host:port",
         default: "the listener's address",
-        meaning: "Address that other nodes connect to. With a wildcard listen address, the default is \
+        description: "Address that other nodes connect to. With a wildcard listen address, the default is \
              the local address from which this node reaches the cluster.",
-        effect: KeyStatus::Now,
-        set: |config, raw| raw.reachable().map(|to| config.peer.advertise = Some(to)),
-        show: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
+        status: KeyStatus::Implemented,
+        set: |config, raw| {
+            raw.host_and_port()
+                .map(|address| config.peer.advertise = Some(address))
+        },
+        get: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "metrics.auth",
-        takes: "`open`, `token`",
+        accepts: "`open`, `token`",
         default: "open",
-        meaning: "With `token`, scrapers must send an API token of any role: `Authorization: Bearer \
+        description: "With `token`, scrapers must send an API token of any role: `Authorization: Bearer \
              amp_…`.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
             raw.one_of(&choices).map(|auth| config.metrics.auth = auth)
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::text(match config.metrics.auth {
                 Auth::Open => "open",
                 Auth::Token => "token",
@@ -303,27 +312,27 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "metrics.listen",
-        takes: "address",
+        accepts: "address",
         default: "none",
-        meaning: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
+        description: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
              requires `metrics.insecure: true`.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
-            raw.listener()
+            raw.socket_address()
                 .map(|listen| config.metrics.listen = Some(listen))
         },
-        show: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
+        get: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
     },
     ConfigKey {
         name: "metrics.insecure",
-        takes: "`true`, `false`",
+        accepts: "`true`, `false`",
         default: "false",
-        meaning: "Allows the metrics listener on a network, although it requires no token.",
-        effect: KeyStatus::Now,
+        description: "Allows the metrics listener on a network, although it requires no token.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.flag()
                 .map(|insecure| config.metrics.insecure = insecure)
         },
-        show: |config| DisplayValue::Flag(config.metrics.insecure),
+        get: |config| DisplayValue::Flag(config.metrics.insecure),
     },
 ];

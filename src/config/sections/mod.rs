@@ -30,11 +30,11 @@ pub struct Config {
     pub opamp: OpampSection,
     /// Keys under `admin`: REST, dashboard, health and metrics.
     pub admin: AdminSection,
-    /// Keys under `peer`: node to node.
+    /// Keys under `peer`: the listener for other nodes.
     pub peer: PeerSection,
     /// Keys under `metrics`.
     pub metrics: MetricsSection,
-    /// Keys under `agents`: bounds of the inventory.
+    /// Keys under `agents`: limits on the number of agents and their retention.
     pub agents: AgentsSection,
     /// Keys under `rollout`.
     pub rollout: RolloutSection,
@@ -65,7 +65,7 @@ pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
         listeners::PEER_AND_METRICS,
         fleet::KEYS,
         history::POSTGRES,
-        history::STREAMS,
+        history::HISTORY_AUDIT_AND_LIVE,
         backup::KEYS,
         node::LOG,
     ]

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_hold_their_own_addresses_only() {
+    fn a_network_contains_only_addresses_with_its_prefix() {
         let contains = |network: &str, address: &str| {
             let network: IpNetwork = network.parse().unwrap();
             network.contains(address.parse().unwrap())

@@ -6,7 +6,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::config::key::{ConfigKey, DisplayValue, KeyStatus};
 
-/// Maximum drain time. Orchestrators kill a process much earlier.
+/// Maximum duration of an orderly shutdown. Orchestrators kill a process much earlier.
 const DRAIN_SECONDS_MAX: u64 = 3600;
 
 /// Smallest sensible memory limit: an idle node with its caches stays under 64 MiB.
@@ -58,9 +58,9 @@ pub enum LogFormat {
 /// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSection {
-    /// `None` is text on a terminal and JSON elsewhere.
+    /// The format. `None` selects text on a terminal and JSON elsewhere.
     pub format: Option<LogFormat>,
-    /// A level, or directives such as `info,ampora::api=debug`; known to parse.
+    /// A level, or directives such as `info,ampora::api=debug`. The loader has validated it.
     pub level: String,
 }
 
@@ -76,22 +76,22 @@ impl Default for LogSection {
 pub(super) const NODE: &[ConfigKey] = &[
     ConfigKey {
         name: "node.id",
-        takes: "number ≥ 1",
+        accepts: "number ≥ 1",
         default: "chosen at the first start, then kept",
-        meaning: "Raft node id.",
-        effect: KeyStatus::Now,
+        description: "Raft node id.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(1..=u64::MAX)
                 .map(|id| config.node.id = Some(id))
         },
-        show: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
+        get: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
     },
     ConfigKey {
         name: "node.name",
-        takes: "text, ≤ 63 bytes",
+        accepts: "text, ≤ 63 bytes",
         default: "host name",
-        meaning: "Display name of this node.",
-        effect: KeyStatus::Now,
+        description: "Display name of this node.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let name = raw.text()?;
             if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
@@ -100,58 +100,58 @@ pub(super) const NODE: &[ConfigKey] = &[
             config.node.name = Some(name.to_owned());
             Ok(())
         },
-        show: |config| DisplayValue::optional(config.node.name.as_ref(), DisplayValue::text),
+        get: |config| DisplayValue::optional(config.node.name.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "node.data_dir",
-        takes: "path",
+        accepts: "path",
         default: "./ampora-data",
-        meaning: "Directory for all persistent data of this node. Only one process can use it at a \
+        description: "Directory for all persistent data of this node. Only one process can use it at a \
              time.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| raw.path().map(|path| config.node.data_dir = path),
-        show: |config| DisplayValue::path(&config.node.data_dir),
+        get: |config| DisplayValue::path(&config.node.data_dir),
     },
     ConfigKey {
         name: "node.memory_limit_bytes",
-        takes: "bytes, ≥ 67108864",
+        accepts: "bytes, ≥ 67108864",
         default: "none",
-        meaning: "Agents cannot open new connections while the process uses more than 90 % of this memory.",
-        effect: KeyStatus::Now,
+        description: "Agents cannot open new connections while the process uses more than 90 % of this memory.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let limit = raw.integer(MEMORY_LIMIT_BYTES_MIN..=u64::MAX)?;
             config.node.memory_limit_bytes = Some(limit);
             Ok(())
         },
-        show: |config| DisplayValue::optional(config.node.memory_limit_bytes, DisplayValue::Number),
+        get: |config| DisplayValue::optional(config.node.memory_limit_bytes, DisplayValue::Number),
     },
     ConfigKey {
         name: "node.drain_seconds",
-        takes: "seconds, 0 to 3600",
+        accepts: "seconds, 0 to 3600",
         default: "30",
-        meaning: "After SIGTERM the process ends within this time.",
-        effect: KeyStatus::Now,
+        description: "After SIGTERM the process ends within this time.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(0..=DRAIN_SECONDS_MAX)
                 .map(|drain| config.node.drain = drain)
         },
-        show: |config| DisplayValue::seconds(config.node.drain),
+        get: |config| DisplayValue::seconds(config.node.drain),
     },
 ];
 
 pub(super) const LOG: &[ConfigKey] = &[
     ConfigKey {
         name: "log.format",
-        takes: "`text`, `json`",
+        accepts: "`text`, `json`",
         default: "`text` on a terminal, else `json`",
-        meaning: "Format of log lines. Logs go to standard error.",
-        effect: KeyStatus::Now,
+        description: "Format of log lines. Logs go to standard error.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let choices = [("text", LogFormat::Text), ("json", LogFormat::Json)];
             raw.one_of(&choices)
                 .map(|format| config.log.format = Some(format))
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.log.format, |format| match format {
                 LogFormat::Text => DisplayValue::text("text"),
                 LogFormat::Json => DisplayValue::text("json"),
@@ -160,15 +160,15 @@ pub(super) const LOG: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "log.level",
-        takes: "level or directives",
+        accepts: "level or directives",
         default: "info",
-        meaning: "`off`, `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,ampora::api=debug`.",
-        effect: KeyStatus::Now,
+        description: "`off`, `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,ampora::api=debug`.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             config.log.level = log_directives(&raw.list().join(","))?;
             Ok(())
         },
-        show: |config| DisplayValue::text(&config.log.level),
+        get: |config| DisplayValue::text(&config.log.level),
     },
 ];
 

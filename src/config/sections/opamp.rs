@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use super::{
     IpNetwork, TlsSection,
-    listeners::{file, loopback, network_texts, networks},
+    listeners::{display_networks, display_path, loopback, parse_networks},
 };
 use crate::config::{
     Config,
@@ -32,17 +32,17 @@ pub struct OpampSection {
     /// The address used by other nodes and in printed commands; `None` means the listener's
     /// address.
     pub advertise: Option<String>,
-    /// The path of both transports.
+    /// The URL path for both WebSocket and plain HTTP.
     pub path: String,
-    /// Limit of one message after decompression, both directions.
+    /// Maximum size of a message after decompression, in both directions.
     pub max_message_bytes: u64,
-    /// Silence after which an agent is shown as stale.
+    /// An agent that sends nothing for this long is reported as stale.
     pub heartbeat_window: Duration,
     /// The heartbeat interval offered to agents that support it.
     pub heartbeat_interval: Duration,
     /// Total heartbeat rate of this node's agents; the interval grows to stay under it.
     pub heartbeat_budget_per_second: u32,
-    /// `None` means no authentication and is only allowed on loopback.
+    /// How agents authenticate. `None` means no authentication and is only allowed on loopback.
     pub auth: Option<Auth>,
     /// TLS settings.
     pub tls: TlsSection,
@@ -50,15 +50,15 @@ pub struct OpampSection {
     pub trusted_proxies: Vec<IpNetwork>,
     /// Maximum number of agent connections to this node.
     pub max_connections: u32,
-    /// Connections above this rate are told to retry later.
+    /// New connections above this rate are rejected with a request to retry later.
     pub accept_rate_per_second: u32,
     /// Time between pings to a silent WebSocket.
     pub ping_interval: Duration,
     /// An agent that does not read for this long is disconnected.
     pub write_timeout: Duration,
-    /// Maximum rate of full-state requests.
+    /// Maximum rate at which agents are asked to report their full state.
     pub full_states_per_second: u32,
-    /// Maximum rate of requested full-state data.
+    /// Maximum rate of those requests, measured in bytes of the requested reports.
     pub full_state_bytes_per_second: u32,
     /// Time limit for the first request of a new connection.
     pub request_timeout: Duration,
@@ -93,10 +93,10 @@ impl Default for OpampSection {
 
 fn set_path(config: &mut Config, raw: &RawValue) -> Result<(), String> {
     let path = raw.text()?;
-    let plain = path
+    let is_plain = path
         .bytes()
         .all(|b| b.is_ascii_graphic() && !b"?#{}*".contains(&b));
-    if !path.starts_with('/') || !plain {
+    if !path.starts_with('/') || !is_plain {
         return Err(format!("expected a path such as /v1/opamp, found `{path}`"));
     }
     path.clone_into(&mut config.opamp.path);
@@ -106,98 +106,104 @@ fn set_path(config: &mut Config, raw: &RawValue) -> Result<(), String> {
 pub(super) const OPAMP: &[ConfigKey] = &[
     ConfigKey {
         name: "opamp.listen",
-        takes: "address",
+        accepts: "address",
         default: "127.0.0.1:4320",
-        meaning: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
+        description: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
              requires `opamp.auth`.",
-        effect: KeyStatus::Now,
-        set: |config, raw| raw.listener().map(|listen| config.opamp.listen = listen),
-        show: |config| DisplayValue::text(config.opamp.listen),
+        status: KeyStatus::Implemented,
+        set: |config, raw| {
+            raw.socket_address()
+                .map(|listen| config.opamp.listen = listen)
+        },
+        get: |config| DisplayValue::text(config.opamp.listen),
     },
     ConfigKey {
         name: "opamp.advertise",
-        takes: "host:port",
+        accepts: "host:port",
         default: "the listener's address",
-        meaning: "The address that instructions for new agents use; port 443 implies TLS.",
-        effect: KeyStatus::Now,
-        set: |config, raw| raw.reachable().map(|to| config.opamp.advertise = Some(to)),
-        show: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
+        description: "The address that instructions for new agents use; port 443 implies TLS.",
+        status: KeyStatus::Implemented,
+        set: |config, raw| {
+            raw.host_and_port()
+                .map(|address| config.opamp.advertise = Some(address))
+        },
+        get: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "opamp.path",
-        takes: "path",
+        accepts: "path",
         default: "/v1/opamp",
-        meaning: "URL path of both transports.",
-        effect: KeyStatus::Now,
+        description: "URL path of both transports.",
+        status: KeyStatus::Implemented,
         set: set_path,
-        show: |config| DisplayValue::text(&config.opamp.path),
+        get: |config| DisplayValue::text(&config.opamp.path),
     },
     ConfigKey {
         name: "opamp.max_message_bytes",
-        takes: "bytes, 1024 to 1073741824",
+        accepts: "bytes, 1024 to 1073741824",
         default: "10485760",
-        meaning: "Maximum size of a decompressed message, in both directions. A larger message gets \
+        description: "Maximum size of a decompressed message, in both directions. A larger message gets \
              close code 1009 or status 413.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let limit = raw.integer(1024..=MESSAGE_BYTES_MAX)?;
             config.opamp.max_message_bytes = limit;
             Ok(())
         },
-        show: |config| DisplayValue::Number(config.opamp.max_message_bytes),
+        get: |config| DisplayValue::Number(config.opamp.max_message_bytes),
     },
     ConfigKey {
         name: "opamp.heartbeat_window_seconds",
-        takes: "seconds, 1 to 86400",
+        accepts: "seconds, 1 to 86400",
         default: "90",
-        meaning: "Silence after which an agent is shown as stale.",
-        effect: KeyStatus::Now,
+        description: "Silence after which an agent is shown as stale.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=86_400)
                 .map(|window| config.opamp.heartbeat_window = window)
         },
-        show: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
+        get: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
     },
     ConfigKey {
         name: "opamp.heartbeat_interval_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "30",
-        meaning: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
+        description: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
              is never 0.",
-        effect: KeyStatus::Later,
+        status: KeyStatus::Planned,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|interval| config.opamp.heartbeat_interval = interval)
         },
-        show: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
+        get: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
     },
     ConfigKey {
         name: "opamp.heartbeat_budget_per_second",
-        takes: "number, 1 to 1000000",
+        accepts: "number, 1 to 1000000",
         default: "2000",
-        meaning: "Total heartbeat rate of this node's agents; the offered interval grows to stay \
+        description: "Total heartbeat rate of this node's agents; the offered interval grows to stay \
              under it.",
-        effect: KeyStatus::Later,
+        status: KeyStatus::Planned,
         set: |config, raw| {
             let budget = raw.count(1..=1_000_000)?;
             config.opamp.heartbeat_budget_per_second = budget;
             Ok(())
         },
-        show: |config| DisplayValue::number(config.opamp.heartbeat_budget_per_second),
+        get: |config| DisplayValue::number(config.opamp.heartbeat_budget_per_second),
     },
     ConfigKey {
         name: "opamp.auth",
-        takes: "`open`, `token`",
+        accepts: "`open`, `token`",
         default: "`open` on loopback, otherwise required",
-        meaning: "Agent authentication: `token` requires an enrollment token, `open` accepts every \
+        description: "Agent authentication: `token` requires an enrollment token, `open` accepts every \
              agent.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
             raw.one_of(&choices)
                 .map(|auth| config.opamp.auth = Some(auth))
         },
-        show: |config| {
+        get: |config| {
             DisplayValue::optional(config.opamp.auth, |auth| match auth {
                 Auth::Open => DisplayValue::text("open"),
                 Auth::Token => DisplayValue::text("token"),
@@ -206,150 +212,150 @@ pub(super) const OPAMP: &[ConfigKey] = &[
     },
     ConfigKey {
         name: "opamp.tls.cert_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "Certificate chain of this listener, PEM.",
-        effect: KeyStatus::Now,
+        description: "Certificate chain of this listener, PEM.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.opamp.tls.cert_file = Some(path))
         },
-        show: |config| file(config.opamp.tls.cert_file.as_ref()),
+        get: |config| display_path(config.opamp.tls.cert_file.as_ref()),
     },
     ConfigKey {
         name: "opamp.tls.key_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "Private key of this listener, PEM.",
-        effect: KeyStatus::Now,
+        description: "Private key of this listener, PEM.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.opamp.tls.key_file = Some(path))
         },
-        show: |config| file(config.opamp.tls.key_file.as_ref()),
+        get: |config| display_path(config.opamp.tls.key_file.as_ref()),
     },
     ConfigKey {
         name: "opamp.tls.client_ca_file",
-        takes: "path",
+        accepts: "path",
         default: "none",
-        meaning: "CA certificates, PEM. If set, agents must present a client certificate.",
-        effect: KeyStatus::Now,
+        description: "CA certificates, PEM. If set, agents must present a client certificate.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.path()
                 .map(|path| config.opamp.tls.client_ca_file = Some(path))
         },
-        show: |config| file(config.opamp.tls.client_ca_file.as_ref()),
+        get: |config| display_path(config.opamp.tls.client_ca_file.as_ref()),
     },
     ConfigKey {
         name: "opamp.trusted_proxies",
-        takes: "list of networks",
+        accepts: "list of networks",
         default: "none",
-        meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
-        effect: KeyStatus::Now,
-        set: |config, raw| networks(raw).map(|list| config.opamp.trusted_proxies = list),
-        show: |config| network_texts(&config.opamp.trusted_proxies),
+        description: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
+        status: KeyStatus::Implemented,
+        set: |config, raw| parse_networks(raw).map(|list| config.opamp.trusted_proxies = list),
+        get: |config| display_networks(&config.opamp.trusted_proxies),
     },
     ConfigKey {
         name: "opamp.max_connections",
-        takes: "number, 1 to 1000000",
+        accepts: "number, 1 to 1000000",
         default: "100000",
-        meaning: "Maximum number of agent connections to this node.",
-        effect: KeyStatus::Now,
+        description: "Maximum number of agent connections to this node.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=1_000_000)
-                .map(|bound| config.opamp.max_connections = bound)
+                .map(|limit| config.opamp.max_connections = limit)
         },
-        show: |config| DisplayValue::number(config.opamp.max_connections),
+        get: |config| DisplayValue::number(config.opamp.max_connections),
     },
     ConfigKey {
         name: "opamp.accept_rate_per_second",
-        takes: "number, 1 to 1000000",
+        accepts: "number, 1 to 1000000",
         default: "2000",
-        meaning: "New connections above this rate get 503 and a jittered Retry-After.",
-        effect: KeyStatus::Now,
+        description: "New connections above this rate get 503 and a jittered Retry-After.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.count(1..=1_000_000)
                 .map(|rate| config.opamp.accept_rate_per_second = rate)
         },
-        show: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
+        get: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
     },
     ConfigKey {
         name: "opamp.ping_interval_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "30",
-        meaning: "Time between pings to a silent WebSocket.",
-        effect: KeyStatus::Now,
+        description: "Time between pings to a silent WebSocket.",
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|interval| config.opamp.ping_interval = interval)
         },
-        show: |config| DisplayValue::seconds(config.opamp.ping_interval),
+        get: |config| DisplayValue::seconds(config.opamp.ping_interval),
     },
     ConfigKey {
         name: "opamp.write_timeout_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "10",
-        meaning: "An agent that does not read for this long is disconnected. Large messages must be \
+        description: "An agent that does not read for this long is disconnected. Large messages must be \
              read at 32 KiB/s or more.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.write_timeout = timeout)
         },
-        show: |config| DisplayValue::seconds(config.opamp.write_timeout),
+        get: |config| DisplayValue::seconds(config.opamp.write_timeout),
     },
     ConfigKey {
         name: "opamp.full_states_per_second",
-        takes: "number, 1 to 1000000",
+        accepts: "number, 1 to 1000000",
         default: "200",
-        meaning: "Maximum rate at which this node requests the full state of agents after a restart \
+        description: "Maximum rate at which this node requests the full state of agents after a restart \
              or lost messages. Further requests are delayed.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let agents = raw.count(1..=1_000_000)?;
             config.opamp.full_states_per_second = agents;
             Ok(())
         },
-        show: |config| DisplayValue::number(config.opamp.full_states_per_second),
+        get: |config| DisplayValue::number(config.opamp.full_states_per_second),
     },
     ConfigKey {
         name: "opamp.full_state_bytes_per_second",
-        takes: "bytes, 1024 to 1073741824",
+        accepts: "bytes, 1024 to 1073741824",
         default: "8388608",
-        meaning: "Maximum rate of full-state data that this node requests. Sizes are estimated first \
+        description: "Maximum rate of full-state data that this node requests. Sizes are estimated first \
              and corrected on arrival.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             let bytes = raw.count(1024..=1_073_741_824)?;
             config.opamp.full_state_bytes_per_second = bytes;
             Ok(())
         },
-        show: |config| DisplayValue::number(config.opamp.full_state_bytes_per_second),
+        get: |config| DisplayValue::number(config.opamp.full_state_bytes_per_second),
     },
     ConfigKey {
         name: "opamp.request_timeout_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "10",
-        meaning: "Time limit for the first request of a new connection. It drops to 1 s while many \
+        description: "Time limit for the first request of a new connection. It drops to 1 s while many \
              connections are silent.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.request_timeout = timeout)
         },
-        show: |config| DisplayValue::seconds(config.opamp.request_timeout),
+        get: |config| DisplayValue::seconds(config.opamp.request_timeout),
     },
     ConfigKey {
         name: "opamp.body_timeout_seconds",
-        takes: "seconds, 1 to 3600",
+        accepts: "seconds, 1 to 3600",
         default: "30",
-        meaning: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
+        description: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
              status 408.",
-        effect: KeyStatus::Now,
+        status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.body_timeout = timeout)
         },
-        show: |config| DisplayValue::seconds(config.opamp.body_timeout),
+        get: |config| DisplayValue::seconds(config.opamp.body_timeout),
     },
 ];

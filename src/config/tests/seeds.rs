@@ -1,4 +1,4 @@
-//! Tests of the settings of a cluster that forms from seeds.
+//! Tests of `cluster.seeds`, the list of nodes that form a cluster by using a shared secret.
 
 use super::*;
 

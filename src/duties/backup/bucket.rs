@@ -1,4 +1,4 @@
-//! A bucket of an S3-compatible store as the destination of backups.
+//! Stores backups in a bucket of an S3-compatible object store.
 //!
 //! Requests carry their signature in the URL, so errors must never include the URL.
 
@@ -28,14 +28,14 @@ const BYTES_PER_SECOND_MIN: u64 = 256 * 1024;
 /// The time for which a signature is valid. It allows for clock skew between this node and the store.
 const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 
-/// The size of the pieces in which a backup is sent.
-const PIECE_BYTES: usize = 256 * 1024;
+/// The size of the chunks in which a backup is sent.
+const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The maximum size of a response, enough for a page of 1 000 objects.
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The header with which the store verifies an upload.
-const CHECKSUM: &str = "x-amz-checksum-sha256";
+const CHECKSUM_HEADER: &str = "x-amz-checksum-sha256";
 
 pub(super) struct Bucket<'a> {
     bucket: rusty_s3::Bucket,
@@ -90,16 +90,16 @@ impl Destination for Bucket<'_> {
     async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()> {
         let (key, checksum) = (self.key(name), BASE64_STANDARD.encode(backup.sha256));
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
-        action.headers_mut().insert(CHECKSUM, &checksum);
-        let pieces =
-            ReaderStream::with_capacity(tokio::fs::File::from_std(backup.file), PIECE_BYTES);
+        action.headers_mut().insert(CHECKSUM_HEADER, &checksum);
+        let chunks =
+            ReaderStream::with_capacity(tokio::fs::File::from_std(backup.file), CHUNK_BYTES);
         let request = self
             .client
             .put(self.sign(&action)?)
-            .header(CHECKSUM, &checksum)
+            .header(CHECKSUM_HEADER, &checksum)
             .header(header::CONTENT_LENGTH, backup.bytes)
             .timeout(TIMEOUT + Duration::from_secs(backup.bytes / BYTES_PER_SECOND_MIN))
-            .body(Body::wrap(StreamBody::new(pieces.map_ok(Frame::data))));
+            .body(Body::wrap(StreamBody::new(chunks.map_ok(Frame::data))));
         let sent = send(request).await.map(drop);
         sent.with_context(|| format!("cannot upload to {}", self.bucket.base_url()))
     }

@@ -1,4 +1,4 @@
-//! A directory as the destination of backups.
+//! Stores backups in a directory.
 //!
 //! The directory is never created, because its absence may mean that a volume is not mounted.
 
@@ -10,18 +10,18 @@ use tokio::fs::{self, File};
 use super::{Destination, PreparedBackup};
 
 /// The name suffix of a file that is still being written.
-const PARTIAL: &str = ".partial";
+const PARTIAL_SUFFIX: &str = ".partial";
 
 pub(super) struct Directory<'a>(pub(super) &'a Path);
 
 impl Destination for Directory<'_> {
     async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()> {
-        let partial = self.0.join(format!("{name}{PARTIAL}"));
+        let partial = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
         let write = async {
-            // A node that stopped during a backup has left its file behind.
-            let (cluster, _) = name.rsplit_once('-').context("the name has no index")?;
-            for other in self.list(cluster).await? {
-                if other.ends_with(PARTIAL) {
+            // Delete any partial file that a node left behind when it stopped during a backup.
+            let (cluster_prefix, _) = name.rsplit_once('-').context("the name has no index")?;
+            for other in self.list(cluster_prefix).await? {
+                if other.ends_with(PARTIAL_SUFFIX) {
                     self.delete(&other).await?;
                 }
             }

@@ -1,7 +1,8 @@
 //! The `backup` duty: stores a verified backup at every interval, and deletes the oldest ones.
 //!
-//! The log records each backup, so a new holder of the lease continues the schedule. Old backups are deleted only
-//! after that entry is committed, which proves that a new backup exists and that the lease was still held.
+//! One node at a time makes backups: the holder of the `backup` lease. Each backup is recorded in the replicated log,
+//! so the next holder continues the schedule. Old backups are deleted only after that log entry is committed, which
+//! proves that a new backup exists and that the lease was still held.
 
 mod bucket;
 mod directory;
@@ -46,7 +47,7 @@ pub struct BackupDuty {
     pub settings: BackupSection,
     /// The directory in which a backup is prepared.
     pub data_dir: PathBuf,
-    /// The rows that are not in memory.
+    /// The store that provides the parts of the replicated state that are not held in memory.
     pub rows: Arc<dyn RowStore>,
 }
 
@@ -69,10 +70,10 @@ trait Destination {
 }
 
 impl BackupDuty {
-    /// Follows the schedule until the future is dropped.
+    /// Makes a backup whenever one is due, until the future is dropped.
     pub async fn perform(self: Arc<Self>, lease: LeaseGuard) {
         let consensus = &lease.server().consensus;
-        let (mut pause, mut unrecorded) = (PERIOD, None);
+        let (mut pause, mut failed_backup) = (PERIOD, None);
         loop {
             tokio::time::sleep(pause).await;
             let age_ms = consensus
@@ -83,35 +84,36 @@ impl BackupDuty {
                 age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
             if is_due
                 && lease.holds()
-                && let Err(error) = self.run(&lease, &mut unrecorded).await
+                && let Err(error) = self.run(&lease, &mut failed_backup).await
             {
                 metrics::counter!(names::BACKUP_FAILURES).increment(1);
                 tracing::warn!(error = format!("{error:#}"), "the scheduled backup failed");
                 pause = (pause * 2).min(PAUSE_MAX).min(self.settings.interval);
             } else {
-                (pause, unrecorded) = (PERIOD, None);
+                (pause, failed_backup) = (PERIOD, None);
             }
         }
     }
 
-    /// Makes one attempt. `unrecorded` names the backup of a failed attempt, which may have been stored anyway.
+    /// Makes one backup attempt. `failed_backup` is the name used by the last failed attempt, whose backup may have
+    /// been stored despite the error.
     async fn run(
         self: &Arc<Self>,
         lease: &LeaseGuard,
-        unrecorded: &mut Option<String>,
+        failed_backup: &mut Option<String>,
     ) -> anyhow::Result<()> {
         if let Some(path) = &self.settings.directory {
-            return self.save(lease, &Directory(path), unrecorded).await;
+            return self.save(lease, &Directory(path), failed_backup).await;
         }
         let bucket = Bucket::new(&self.settings.s3, &*lease.server().clock)?;
-        self.save(lease, &bucket, unrecorded).await
+        self.save(lease, &bucket, failed_backup).await
     }
 
     async fn save(
         self: &Arc<Self>,
         lease: &LeaseGuard,
         destination: &impl Destination,
-        unrecorded: &mut Option<String>,
+        failed_backup: &mut Option<String>,
     ) -> anyhow::Result<()> {
         let server = lease.server();
         let (view, wall_ms) = (server.consensus.view(), server.clock.wall_ms());
@@ -138,8 +140,9 @@ impl BackupDuty {
         let prepared = heavy(move || duty.prepare(&view.fleet, &header)).await?;
         let prepared = prepared.context("cannot prepare it in the data directory")?;
         let bytes = prepared.bytes;
-        if let Some(failed) = unrecorded.replace(name.clone()) {
-            // Retries must not pile up and displace older backups. Usually there is nothing to delete.
+        if let Some(failed) = failed_backup.replace(name.clone()) {
+            // Delete the backup of the failed attempt, so that retries do not accumulate and displace older backups. It
+            // usually does not exist, so errors are ignored.
             drop(destination.delete(&failed).await);
         }
         destination.put(&name, prepared).await?;
@@ -148,15 +151,18 @@ impl BackupDuty {
             .await?
             .outcome;
         ensure!(outcome == Outcome::Done, "it was {outcome}");
-        *unrecorded = None;
+        *failed_backup = None;
         tracing::info!(backup.name = name, bytes, "stored a backup");
-        let trim = async {
-            for old in surplus(destination.list(&prefix).await?, &name, self.settings.keep) {
+        let delete_old = async {
+            for old in
+                backups_to_delete(destination.list(&prefix).await?, &name, self.settings.keep)
+            {
                 destination.delete(&old).await?;
             }
             anyhow::Ok(())
         };
-        trim.await
+        delete_old
+            .await
             .context("it is stored, but older ones were not deleted")
     }
 
@@ -185,8 +191,8 @@ impl BackupDuty {
 
 /// Returns the backups to delete so that `keep` remain, including `newest`.
 ///
-/// Names sort by log index. Later names come from the next holder of the lease, and are left alone.
-fn surplus(mut names: Vec<String>, newest: &str, keep: u32) -> Vec<String> {
+/// Names sort by log index. Backups that sort after `newest` were made by the next lease holder and are not deleted.
+fn backups_to_delete(mut names: Vec<String>, newest: &str, keep: u32) -> Vec<String> {
     names.retain(|name| {
         name.len() == newest.len() && name.ends_with(SUFFIX) && name.as_str() < newest
     });
@@ -209,9 +215,10 @@ mod tests {
             "1.sha256",
             "4.backup",
         ];
-        let surplus = |keep| surplus(names.map(str::to_owned).into(), "4.backup", keep);
-        assert_eq!(surplus(1), ["1.backup", "3.backup"]);
-        assert_eq!(surplus(2), ["1.backup"]);
-        assert!(surplus(3).is_empty() && surplus(900).is_empty());
+        let backups_to_delete =
+            |keep| backups_to_delete(names.map(str::to_owned).into(), "4.backup", keep);
+        assert_eq!(backups_to_delete(1), ["1.backup", "3.backup"]);
+        assert_eq!(backups_to_delete(2), ["1.backup"]);
+        assert!(backups_to_delete(3).is_empty() && backups_to_delete(900).is_empty());
     }
 }

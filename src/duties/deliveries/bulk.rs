@@ -1,4 +1,4 @@
-//! Proposes the steps that [`ampora_raft::bulk`] plans for bulk actions.
+//! Proposes the steps that [`ampora_raft::bulk`] plans for bulk actions, such as restarting many agents in batches.
 
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -17,43 +17,49 @@ const PLAN_INTERVAL_MS: u64 = 500;
 
 /// The open bulk actions. If another node takes over the duty, it loses only the timers, which restart.
 #[derive(Debug, Default)]
-pub(super) struct BulkActions(BTreeMap<DispatchId, Timing>);
+pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
 
-/// When to plan for one dispatch, and how long its next step has waited. All times are fleet time.
+/// Tracks when to plan a dispatch again and how long its next step has been pending. All times are fleet time.
 #[derive(Debug, Default)]
-struct Timing {
+struct StepTimer {
     next_plan_ms: u64,
     /// The kind of the planned step, and the number of deliveries.
     planned: Option<(Discriminant<DispatchMove>, u32)>,
+    /// The time at which `planned` last changed.
     since_ms: u64,
 }
 
 impl BulkActions {
-    /// Takes the steps that are due.
+    /// Proposes the steps that are due.
     pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
         let consensus = &lease.server().consensus;
         let (view, now_ms) = (consensus.view(), consensus.fleet_time_ms());
-        let mut before = std::mem::take(&mut self.0);
+        let mut previous_timers = std::mem::take(&mut self.0);
         for dispatch in view.fleet.open_bulk_actions() {
-            let mut timing = before.remove(&dispatch.id).unwrap_or_default();
-            if now_ms >= timing.next_plan_ms {
+            let mut timer = previous_timers.remove(&dispatch.id).unwrap_or_default();
+            if now_ms >= timer.next_plan_ms {
                 if dispatch.state == DispatchState::Active {
-                    timing.next_plan_ms = now_ms.saturating_add(PLAN_INTERVAL_MS);
+                    timer.next_plan_ms = now_ms.saturating_add(PLAN_INTERVAL_MS);
                 }
                 let plan = plan(&view.fleet, dispatch, now_ms);
-                if let Some(plan) = timing.due(plan, dispatch.counts.total(), now_ms) {
+                if let Some(plan) = timer.take_if_due(plan, dispatch.counts.total(), now_ms) {
                     propose(lease, dispatch, plan).await;
                 }
             }
-            self.0.insert(dispatch.id, timing);
+            self.0.insert(dispatch.id, timer);
         }
     }
 }
 
-impl Timing {
+impl StepTimer {
     /// Returns the plan once its delay has passed. The delay restarts if the kind of step changes or deliveries are
     /// added.
-    fn due(&mut self, plan: Option<BulkStep>, deliveries: u32, now_ms: u64) -> Option<BulkStep> {
+    fn take_if_due(
+        &mut self,
+        plan: Option<BulkStep>,
+        deliveries: u32,
+        now_ms: u64,
+    ) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), deliveries));
         if planned != self.planned {
@@ -103,12 +109,16 @@ mod tests {
                 moves: vec![DispatchMove::Skip(Vec::new())],
             })
         };
-        let mut timing = Timing::default();
-        assert_eq!(timing.due(step(), 1, 100), None);
-        assert_eq!(timing.due(None, 1, 105), None);
-        assert_eq!(timing.due(step(), 1, 110), None);
-        assert_eq!(timing.due(step(), 2, 120), None, "a delivery was added");
-        assert_eq!(timing.due(step(), 2, 130), step());
-        assert_eq!(timing.due(step(), 2, 131), None);
+        let mut timer = StepTimer::default();
+        assert_eq!(timer.take_if_due(step(), 1, 100), None);
+        assert_eq!(timer.take_if_due(None, 1, 105), None);
+        assert_eq!(timer.take_if_due(step(), 1, 110), None);
+        assert_eq!(
+            timer.take_if_due(step(), 2, 120),
+            None,
+            "a delivery was added"
+        );
+        assert_eq!(timer.take_if_due(step(), 2, 130), step());
+        assert_eq!(timer.take_if_due(step(), 2, 131), None);
     }
 }

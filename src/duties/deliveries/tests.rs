@@ -19,7 +19,7 @@ use crate::agents::transitions;
 use crate::duties::leases;
 use crate::tasks::Tasks;
 
-async fn restart(nodes: &TestNodes, target: Target) -> DispatchId {
+async fn create_restart(nodes: &TestNodes, target: Target) -> DispatchId {
     let create = Proposal::CreateDispatch(CreateDispatch {
         action: Action::Restart,
         target,
@@ -33,7 +33,11 @@ async fn restart(nodes: &TestNodes, target: Target) -> DispatchId {
     dispatch.id
 }
 
-fn state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -> Option<DeliveryState> {
+fn delivery_state(
+    nodes: &TestNodes,
+    dispatch: DispatchId,
+    agent: InstanceUid,
+) -> Option<DeliveryState> {
     let view = nodes.consensus.view();
     let delivery = view.fleet.delivery(dispatch, agent)?;
     Some(delivery.state.clone())
@@ -59,8 +63,8 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         client.send_description().await;
         client.heartbeat().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
-        let current_state = || state(&nodes, dispatch, client.uid);
+        let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
+        let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
@@ -71,7 +75,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
             .node(2)
             .registry
             .get(client.uid)
-            .expect("a local agent");
+            .expect("the agent should be registered");
         until(|| agent.fence().is_some()).await;
         let pushed = agent.next_push(client.source.connection(), 0);
         assert!(pushed.is_none_or(|push| push.message.command.is_none()));
@@ -88,12 +92,12 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
+        let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
         let agent = nodes
             .node(2)
             .registry
             .get(client.uid)
-            .expect("a local agent");
+            .expect("the agent should be registered");
         let mut push = None;
         until(|| {
             push = agent.next_push(client.source.connection(), 0);
@@ -102,9 +106,10 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         .await;
         let marks = push.map(|push| push.marks).unwrap_or_default();
         agent.with(|state| state.session.written(None, &marks, 0));
-        let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
-        elsewhere.send_description().await;
-        until(|| state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded)).await;
+        let mut moved_client = client.reconnect_to(nodes.node(1), 20);
+        moved_client.send_description().await;
+        until(|| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded))
+            .await;
     });
 }
 
@@ -117,14 +122,14 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
-        let current_state = || state(&nodes, dispatch, client.uid);
+        let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
+        let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         let agent = nodes
             .node(2)
             .registry
             .get(client.uid)
-            .expect("a local agent");
+            .expect("the agent should be registered");
         transitions::leave(
             nodes.node(2),
             &agent,
@@ -132,8 +137,8 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
             ReleaseReason::Lost,
         );
         until(|| nodes.owner(client.uid).is_none()).await;
-        let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
-        elsewhere.send_description().await;
+        let mut moved_client = client.reconnect_to(nodes.node(1), 20);
+        moved_client.send_description().await;
         let unconfirmed = DeliveryState::Failed(DeliveryError::Unconfirmed);
         until(|| current_state() == Some(unconfirmed.clone())).await;
         tasks.stop();
@@ -141,14 +146,14 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
     });
 }
 
-/// Dispatches a restart to an agent on node 1 and waits until it is written.
-async fn dispatch_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
-    let dispatch = restart(nodes, Target::Agent(client.uid)).await;
+/// Dispatches a restart to an agent on node 1 and waits until the delivery is marked as sent.
+async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
+    let dispatch = create_restart(nodes, Target::Agent(client.uid)).await;
     let agent = nodes
         .node(1)
         .registry
         .get(client.uid)
-        .expect("a local agent");
+        .expect("the agent should be registered");
     let mut push = None;
     until(|| {
         push = agent.next_push(client.source.connection(), nodes.node(1).clock.boot_ms());
@@ -160,12 +165,12 @@ async fn dispatch_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
         nodes.node(1).clock.boot_ms(),
     );
     agent.with(|state| state.session.written(None, &marks, now_ms));
-    until(|| state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
+    until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
 }
 
 #[test]
-fn unconfirmed_restart_explains_the_cause() {
+fn error_of_an_unconfirmed_restart_names_the_cause() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
@@ -176,10 +181,13 @@ fn unconfirmed_restart_explains_the_cause() {
             (2, "came back as another agent"),
             (3, "no restart was seen"),
         ] {
-            let mut client =
-                TestAgent::new(server, number, 10 * u64::try_from(number).expect("small"));
+            let mut client = TestAgent::new(
+                server,
+                number,
+                10 * u64::try_from(number).expect("the number should fit"),
+            );
             client.connect().await;
-            let dispatch = dispatch_restart(&nodes, &client).await;
+            let dispatch = send_restart(&nodes, &client).await;
             match number {
                 1 => {
                     client.report_unhealthy("out of disk").await;
@@ -196,7 +204,10 @@ fn unconfirmed_restart_explains_the_cause() {
                     .await;
                 }
                 2 => {
-                    let agent = server.registry.get(client.uid).expect("a local agent");
+                    let agent = server
+                        .registry
+                        .get(client.uid)
+                        .expect("the agent should be registered");
                     transitions::leave(
                         server,
                         &agent,
@@ -209,14 +220,14 @@ fn unconfirmed_restart_explains_the_cause() {
                 _ => drop(client.heartbeat().await),
             }
             nodes.advance(RESTART_CONFIRM_MS);
-            let mut seen = None;
+            let mut last_state = None;
             until(|| {
-                seen = state(&nodes, dispatch, client.uid);
-                matches!(seen, Some(DeliveryState::Failed(_)))
+                last_state = delivery_state(&nodes, dispatch, client.uid);
+                matches!(last_state, Some(DeliveryState::Failed(_)))
             })
             .await;
-            let Some(DeliveryState::Failed(DeliveryError::AgentFailed(text))) = &seen else {
-                panic!("{seen:?}");
+            let Some(DeliveryState::Failed(DeliveryError::AgentFailed(text))) = &last_state else {
+                panic!("{last_state:?}");
             };
             assert!(text.contains(expected), "{text}");
         }
@@ -238,17 +249,23 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
             until(|| nodes.owner(client.uid) == Some(uid.min(2))).await;
             clients.push(client);
         }
-        let dispatch = restart(&nodes, Target::Selector(Selector::everyone())).await;
+        let dispatch = create_restart(&nodes, Target::Selector(Selector::everyone())).await;
         nodes.node(2).accepted.add(dispatch);
         until(|| {
-            let all = clients.iter();
-            all.filter(|client| state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent))
+            let clients = clients.iter();
+            clients
+                .filter(|client| {
+                    delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent)
+                })
                 .count()
                 == 3
         })
         .await;
         let view = nodes.consensus.view();
-        let record = view.fleet.dispatch(dispatch).expect("a dispatch");
+        let record = view
+            .fleet
+            .dispatch(dispatch)
+            .expect("the dispatch should exist");
         assert_eq!(record.state, DispatchState::Active);
         assert_eq!(
             record.counts,

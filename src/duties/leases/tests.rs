@@ -10,7 +10,7 @@ use super::*;
 use crate::agents::testing::{TTL, TestNodes, run, until};
 use crate::tasks::Tasks;
 
-/// Longer than a lease lives without renewals.
+/// The lock delay in these tests. It is longer than the lifetime of a lease that is not renewed.
 const LOCK_DELAY: Duration = Duration::from_secs(5);
 
 /// The successive holders of the lease, and the number of duties that ended.
@@ -29,7 +29,7 @@ impl Holders {
         self.guards
             .lock()
             .last()
-            .expect("a holder exists")
+            .expect("a node should hold the lease")
             .1
             .clone()
     }
@@ -86,13 +86,16 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.expire_lease(2).await;
         assert!(!old_lease.holds(), "the lease expired on its own clock");
         let view = nodes.consensus.view();
-        let liveness = view.fleet.liveness(NodeId(2)).expect("a lease");
-        let died_ms = liveness.lost_ms.expect("the node is dead");
-        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("fits");
+        let liveness = view
+            .fleet
+            .liveness(NodeId(2))
+            .expect("node 2 should have a liveness lease");
+        let died_ms = liveness.lost_ms.expect("node 2 should be dead");
+        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("the delay should fit in u64");
         while holders.nodes() == [2] {
             // Slow down near the end of the delay, because the takeover runs in real time.
-            let is_due = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
-            nodes.advance(if is_due { 20 } else { 200 });
+            let is_near_end = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
+            nodes.advance(if is_near_end { 20 } else { 200 });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let waited_ms = nodes.consensus.fleet_time_ms() - died_ms;
@@ -102,11 +105,12 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         );
         assert_eq!(holders.nodes(), [2, 1]);
         // The previous holder is fenced regardless of its clock.
-        let fence = old_lease.fence.expect("a fence");
-        let late = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
-        let refused = nodes.propose(late).await;
+        let fence = old_lease.fence.expect("the lease should have a fence");
+        let stale_proposal =
+            no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
+        let outcome = nodes.propose(stale_proposal).await;
         assert_eq!(
-            refused,
+            outcome,
             Outcome::Rejected(Rejection::StaleLease("test".into()))
         );
         nodes.reconnect(2);

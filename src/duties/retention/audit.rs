@@ -53,15 +53,15 @@ async fn next_expired(
     }
     let last = head.last.min(first + u64::from(AUDIT_TRIM_MAX) - 1);
     // Records stay until they are exported to Postgres, regardless of age.
-    let last = (first..=last).rfind(|seq| exported.has_audit(*seq))?;
+    let last = (first..=last).rfind(|seq| exported.may_delete_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
     let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
     let count = count_expired(&records, now_ms.saturating_sub(retention_ms));
     (count > 0).then_some((first, count))
 }
 
-/// Counts the leading records older than `before_ms`. Deadline time is monotonic, so an unreadable
-/// record is at least as old as its successors.
+/// Counts the leading records older than `before_ms`. Record times never decrease, so an unreadable record counts as
+/// expired if a later record has expired.
 fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
     let is_old = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
     let newest = records.iter().rposition(is_old);

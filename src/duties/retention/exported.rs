@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 use crate::agents::server::AgentServer;
 use crate::history::postgres::PostgresHandle;
 
-/// The polling interval. Retention periods are days, so it can be long.
+/// The polling interval. It can be long, because retention periods are measured in days.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The export progress known to this node. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct ExportProgress(Option<Arc<ExportCursors>>);
 
-/// The export cursors; zero until they have been read.
+/// The last exported audit sequence number and dispatch ID. Both are zero until they have been read from Postgres.
 #[derive(Debug, Default)]
 struct ExportCursors {
     audit: AtomicU64,
@@ -34,14 +34,14 @@ impl ExportProgress {
     }
 
     /// Returns whether an audit record may be deleted.
-    pub fn has_audit(&self, seq: u64) -> bool {
+    pub fn may_delete_audit(&self, seq: u64) -> bool {
         self.0
             .as_ref()
             .is_none_or(|cursors| seq <= cursors.audit.load(Ordering::Relaxed))
     }
 
     /// Returns whether the deliveries of a finished dispatch may be deleted.
-    pub fn has_dispatch(&self, id: DispatchId) -> bool {
+    pub fn may_delete_dispatch(&self, id: DispatchId) -> bool {
         self.0
             .as_ref()
             .is_none_or(|cursors| id.0 <= cursors.dispatches.load(Ordering::Relaxed))
@@ -55,7 +55,7 @@ impl ExportProgress {
         postgres: PostgresHandle,
         stop: CancellationToken,
     ) {
-        let following = async {
+        let polling = async {
             loop {
                 let lineage = server.consensus.view().fleet.meta().lineage;
                 if let Err(error) = self.refresh(&postgres, lineage).await {
@@ -65,7 +65,7 @@ impl ExportProgress {
             }
         };
         tokio::select! {
-            () = following => {}
+            () = polling => {}
             () = stop.cancelled() => {}
         }
     }
@@ -77,12 +77,12 @@ impl ExportProgress {
         };
         let mut connection = postgres.servers.primary().await?;
         let lineage = lineage::current(&mut connection, lineage).await?;
-        for (mark, key) in [
+        for (cached_cursor, key) in [
             (&cursors.audit, cursor::audit_key(lineage)),
             (&cursors.dispatches, cursor::dispatch_key(lineage)),
         ] {
             let seq = cursor::read_committed(&mut connection, &key).await?;
-            mark.store(seq, Ordering::Relaxed);
+            cached_cursor.store(seq, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -95,13 +95,16 @@ mod tests {
     #[test]
     fn retention_waits_for_the_export_only_with_postgres() {
         let embedded = ExportProgress::default();
-        assert!(embedded.has_audit(9) && embedded.has_dispatch(DispatchId(9)));
+        assert!(embedded.may_delete_audit(9) && embedded.may_delete_dispatch(DispatchId(9)));
         let cursors = Arc::new(ExportCursors::default());
         let exported = ExportProgress(Some(cursors.clone()));
-        assert!(!exported.has_audit(1) && !exported.has_dispatch(DispatchId(1)));
+        assert!(!exported.may_delete_audit(1) && !exported.may_delete_dispatch(DispatchId(1)));
         cursors.audit.store(4, Ordering::Relaxed);
         cursors.dispatches.store(2, Ordering::Relaxed);
-        assert!(exported.has_audit(4) && !exported.has_audit(5));
-        assert!(exported.has_dispatch(DispatchId(2)) && !exported.has_dispatch(DispatchId(3)));
+        assert!(exported.may_delete_audit(4) && !exported.may_delete_audit(5));
+        assert!(
+            exported.may_delete_dispatch(DispatchId(2))
+                && !exported.may_delete_dispatch(DispatchId(3))
+        );
     }
 }

@@ -1,4 +1,6 @@
-//! Retention in Postgres. One node runs it under a lease, whose fence Postgres checks too.
+//! Deletes expired history, audit records and deliveries from Postgres.
+//!
+//! Only the node that holds the lease does this. Postgres rejects writes from a former holder.
 
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use crate::duties::leases::LeaseGuard;
 use crate::history::postgres::backoff::Backoff;
 use crate::history::postgres::{PostgresHandle, PostgresTask};
 
-/// The interval between passes. Retention periods are days, so it can be long.
+/// The interval between passes. It can be long, because retention periods are measured in days.
 const PERIOD: Duration = Duration::from_secs(600);
 
 /// The maximum number of steps per pass.
@@ -29,8 +31,8 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: Retentio
     let _guard = postgres.duty_guard(PostgresTask::Retention);
     let mut backoff = Backoff::new();
     loop {
-        postgres.prepared().await;
-        let delay = match pass(&lease, &postgres, days).await {
+        postgres.wait_for_schema().await;
+        let delay = match run_pass(&lease, &postgres, days).await {
             Ok(()) => {
                 postgres.report_success(PostgresTask::Retention);
                 backoff.reset();
@@ -48,7 +50,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: Retentio
     }
 }
 
-async fn pass(
+async fn run_pass(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,
     days: RetentionDays,

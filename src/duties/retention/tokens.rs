@@ -1,4 +1,4 @@
-//! Removes expired tokens and the enrollments of revoked ones.
+//! Removes expired tokens and the enrollments of agents whose token was revoked.
 
 use std::time::Duration;
 
@@ -27,11 +27,11 @@ pub async fn perform(lease: LeaseGuard) {
 /// Removes tokens until none is due. Each entry removes at least one record, so the loop ends.
 async fn sweep(lease: &LeaseGuard) {
     let server = lease.server();
-    let due = || {
+    let has_work = || {
         let now_ms = deadline_ms(server);
         server.consensus.view().fleet.has_tokens_to_sweep(now_ms)
     };
-    while due() {
+    while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
         let proposal = Proposal::SweepTokens { limit };
         if let Err(error) = lease.propose(proposal).await {

@@ -1,5 +1,5 @@
-//! Collects the members of all groups with an active rollout, and their status, in one pass over
-//! the fleet.
+//! Takes a census of rollouts: in one pass over all agents, collects the members of each group that has an active
+//! rollout, with their status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,19 +17,20 @@ use super::stage_census::StageCensus;
 use crate::view::confirmed::{accepts, is_confirmed};
 
 /// The number of records processed before yielding, which takes a few hundred microseconds.
-const STRIDE: usize = 1024;
+const RECORDS_PER_YIELD: usize = 1024;
 
 /// The members of one group.
 #[derive(Debug, Default)]
 pub struct Census {
-    /// Members that are connected, or that disconnected after receiving the version, by placement.
+    /// Members that are connected, or that disconnected after receiving the version, sorted by placement (their
+    /// position in the rollout order).
     pub members: Vec<RolloutMember>,
     /// The number of connected members.
     pub connected: u32,
     /// Connected members that became unhealthy after they were sent the version.
     pub unhealthy: Vec<(InstanceUid, UnhealthyPeriod)>,
     /// Members that failed with this version in an earlier rollout, with their placements.
-    pub stale: Vec<(u64, InstanceUid)>,
+    pub earlier_failures: Vec<(u64, InstanceUid)>,
     /// The progress counts of the open rollout.
     pub tally: ProgressCounts,
     /// The members by stage, if the open rollout has stages.
@@ -58,11 +59,11 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
         .collect();
     let mut after = None;
     while !groups.is_empty() {
-        let chunk: Vec<_> = fleet.agents(after).take(STRIDE).collect();
+        let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
         for record in &chunk {
             add_member(&mut groups, fleet, record, now_ms);
         }
-        if chunk.len() < STRIDE {
+        if chunk.len() < RECORDS_PER_YIELD {
             break;
         }
         after = chunk.last().map(|record| record.uid);
@@ -106,12 +107,12 @@ fn add_member(
     let session = fleet.valid_session(record);
     let placement = fleet.placement_in(&group.name, record, candidate.hash);
     if has_stale_failure(record, candidate) {
-        census.stale.push((placement, record.uid));
+        census.earlier_failures.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
     let status = match session {
         Some(session) => Some(status(record, session, candidate, period.is_some())),
-        None => status_of_absent(record, candidate, placement),
+        None => disconnected_status(record, candidate, placement),
     };
     census.connected += u32::from(session.is_some());
     census
@@ -194,9 +195,9 @@ fn status(
 /// The member only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
 ///
-/// While the first batch is open, its agents keep their places if they may have received the version.
-/// A node that dies cannot record the offers that it has just made.
-fn status_of_absent(
+/// While the first batch is open, its agents stay in it if they may have received the version. This includes the agents
+/// of a dead node, because that node may have died before it recorded its latest offers.
+fn disconnected_status(
     record: &AgentRecord,
     candidate: &Candidate,
     placement: u64,

@@ -11,9 +11,9 @@ pub const UNHEALTHY_MS: u64 = 30_000;
 /// Identifies an uninterrupted unhealthy period of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnhealthyPeriod {
-    /// Wall time at which it began.
+    /// Wall time at which the period began.
     pub since_ms: u64,
-    /// The session's fence. A new session starts a new period.
+    /// The fence, a number that identifies the agent's session. A new session starts a new period.
     pub fence: Fence,
 }
 
@@ -22,7 +22,7 @@ pub struct UnhealthyPeriod {
 /// The timers restart when the duty moves to another node.
 #[derive(Debug, Default)]
 pub struct HealthWatch {
-    seen: BTreeMap<InstanceUid, (UnhealthyPeriod, u64)>,
+    unhealthy_since: BTreeMap<InstanceUid, (UnhealthyPeriod, u64)>,
 }
 
 impl HealthWatch {
@@ -34,20 +34,20 @@ impl HealthWatch {
         limit_ms: u64,
         now_ms: u64,
     ) -> (Vec<InstanceUid>, Option<u64>) {
-        let before = std::mem::take(&mut self.seen);
-        let (mut lasting, mut next_ms) = (Vec::new(), None);
+        let previous = std::mem::take(&mut self.unhealthy_since);
+        let (mut past_limit, mut next_ms) = (Vec::new(), None);
         for (uid, period) in unhealthy {
-            let tracked = before.get(uid).filter(|(tracked, _)| tracked == period);
+            let tracked = previous.get(uid).filter(|(tracked, _)| tracked == period);
             let from_ms = tracked.map_or(now_ms, |(_, from_ms)| *from_ms);
-            self.seen.insert(*uid, (*period, from_ms));
+            self.unhealthy_since.insert(*uid, (*period, from_ms));
             let deadline_ms = from_ms.saturating_add(limit_ms);
             if now_ms >= deadline_ms {
-                lasting.push(*uid);
+                past_limit.push(*uid);
             } else {
                 next_ms = Some(next_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
             }
         }
-        (lasting, next_ms)
+        (past_limit, next_ms)
     }
 }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_bad_health_that_lasts_on_one_session_counts() {
+    fn only_an_uninterrupted_unhealthy_period_reaches_the_limit() {
         let uid = InstanceUid::from_u128;
         let period = |since_ms, fence| UnhealthyPeriod {
             since_ms,

@@ -1,12 +1,12 @@
-//! The `rollout` duty, which advances rollouts.
+//! The `rollout` duty, which advances rollouts of new configuration versions to groups of agents.
 //!
 //! The duty is level-triggered: each round reads the fleet and proposes the due steps as
 //! compare-and-set operations. Extra or concurrent rounds are harmless, so the lease only avoids
 //! duplicate work.
 //!
-//! `apply` counts agents that reject a version during a rollout. This duty counts agents that stay
-//! unhealthy and evaluates settled versions, because both depend on time or on the size of the
-//! group.
+//! `Fleet::apply` counts agents that reject a version during a rollout. This duty counts agents that stay unhealthy,
+//! and evaluates failures of settled versions (versions that all members should now run), because both depend on time
+//! or on the size of the group.
 
 pub mod census;
 pub mod health;
@@ -50,14 +50,14 @@ const RETRY_MS: u64 = 1_000;
 struct RoundState {
     groups: BTreeMap<Arc<str>, GroupWatch>,
     /// Fleet time at which rollout progress was last proposed.
-    noted_ms: u64,
+    progress_proposed_ms: u64,
 }
 
 /// The state of one group between rounds.
 #[derive(Debug, Default)]
 struct GroupWatch {
     /// The rollout's revision, and the time at which its batch became complete.
-    complete: Option<(u64, u64)>,
+    batch_completed: Option<(u64, u64)>,
     health: HealthWatch,
     /// The candidate version, and the highest number of members that were connected during its rollout.
     peak: Option<(ConfigHash, u32)>,
@@ -66,10 +66,10 @@ struct GroupWatch {
 impl GroupWatch {
     /// Plans a step of slow start, and records the time at which the batch of this revision became complete.
     fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
-        let complete = self
-            .complete
+        let batch_completed = self
+            .batch_completed
             .filter(|(seen_revision, _)| *seen_revision == revision);
-        let complete_since_ms = complete.map(|(_, since_ms)| since_ms);
+        let complete_since_ms = batch_completed.map(|(_, since_ms)| since_ms);
         let decision = plan(&PlannerInput {
             complete_since_ms,
             ..input
@@ -81,7 +81,8 @@ impl GroupWatch {
                 ..
             }
         );
-        self.complete = is_complete.then(|| complete.unwrap_or((revision, input.now_ms)));
+        self.batch_completed =
+            is_complete.then(|| batch_completed.unwrap_or((revision, input.now_ms)));
         decision
     }
 
@@ -89,7 +90,7 @@ impl GroupWatch {
     ///
     /// It never shrinks during a rollout. Otherwise the restart of a node or proxy would turn a few
     /// tolerated failures into a quarantine.
-    fn size(&mut self, hash: ConfigHash, connected: u32) -> u32 {
+    fn peak_size(&mut self, hash: ConfigHash, connected: u32) -> u32 {
         let peak = self.peak.filter(|(peak_hash, _)| *peak_hash == hash);
         let size = peak.map_or(connected, |(_, peak)| peak.max(connected));
         self.peak = Some((hash, size));
@@ -106,7 +107,7 @@ pub async fn perform(lease: LeaseGuard) {
     loop {
         transitions.count(&server.consensus.view().fleet);
         quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
-        let (until_ms, elapsed) = round(&lease, &mut state, watched_since_ms).await;
+        let (until_ms, elapsed) = run_round(&lease, &mut state, watched_since_ms).await;
         let rest = ROUND_PAUSE.max(elapsed.saturating_mul(REST_FACTOR));
         tokio::time::sleep(rest).await;
         let now_ms = server.consensus.fleet_time_ms();
@@ -122,9 +123,9 @@ pub async fn perform(lease: LeaseGuard) {
 /// Checks every active rollout once. Returns the fleet time of the next check and the duration of
 /// the census.
 ///
-/// The duration excludes waiting for the log; otherwise a leader failure would cause a pause of
-/// minutes.
-async fn round(
+/// The pause after a round is a multiple of that duration. The duration therefore excludes the time spent waiting for
+/// commits; otherwise a leader failure would cause a pause of minutes.
+async fn run_round(
     lease: &LeaseGuard,
     state: &mut RoundState,
     watched_since_ms: u64,
@@ -156,8 +157,14 @@ async fn round(
         .await;
         wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     }
-    let until_ms =
-        progress::propose_progress(lease, fleet, &groups, &mut state.noted_ms, now_ms).await;
+    let until_ms = progress::propose_progress(
+        lease,
+        fleet,
+        &groups,
+        &mut state.progress_proposed_ms,
+        now_ms,
+    )
+    .await;
     wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     (wake_ms, elapsed)
 }
@@ -184,14 +191,14 @@ async fn advance_group(
         .settled_at_ms
         .is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
-    let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
-    let members = watch.size(candidate.hash, census.connected);
+    let (still_unhealthy, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
+    let members = watch.peak_size(candidate.hash, census.connected);
     // The timeout gives slow collectors the time to withdraw their failures.
     let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
         && fleet.has_non_guest_failure(group, candidate);
     let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
     let decision = if is_counting
-        && let Some(count) = failures_to_count(fleet, group, candidate, members, lasting)
+        && let Some(count) = failures_to_count(fleet, group, candidate, members, still_unhealthy)
     {
         Decision::Move(count)
     } else if all_failed && now_ms >= deadline_ms {
@@ -230,7 +237,7 @@ async fn advance_group(
         Decision::Wait { until_ms, .. } => until_ms,
         Decision::Move(to) => {
             let retried = retried_agents(open, census, &to);
-            // The effect of the step wakes the duty again.
+            // A committed step changes the fleet, which wakes the duty, so only a failed step needs a timer.
             let is_done = execute_step(lease, rollout, candidate.hash, &retried, to).await;
             return (!is_done).then_some(now_ms + RETRY_MS);
         }
@@ -264,7 +271,8 @@ fn have_all_failed(
     have_failed && open.state == RolloutState::Running
 }
 
-/// Returns a `Count` step if uncounted agents have stayed unhealthy, or a gate has already reached its limit.
+/// Returns a `Count` step if uncounted agents have stayed unhealthy, or a gate (a limit on failed agents) has already
+/// been reached.
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
@@ -291,7 +299,7 @@ fn retried_agents(
         && let Some(stage) = open
             .staged_plan()
             .and_then(|plan| plan.stages.get(open.stages.len()))
-        && !census.stale.is_empty()
+        && !census.earlier_failures.is_empty()
     {
         let (_, agents) = census
             .staged
@@ -300,13 +308,16 @@ fn retried_agents(
             .open(open.stages.len(), stage);
         added.extend(agents.iter().map(|agent| agent.uid));
     }
-    let reached = census.stale.iter().filter(|(placement, uid)| match to {
-        RolloutMove::Window { threshold, .. } => placement < threshold,
-        RolloutMove::FirstBatch(agents) => agents.contains(uid),
-        RolloutMove::Stage(_) => added.contains(uid),
-        RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,
-    });
-    reached.map(|(_, uid)| *uid).collect()
+    let covered = census
+        .earlier_failures
+        .iter()
+        .filter(|(placement, uid)| match to {
+            RolloutMove::Window { threshold, .. } => placement < threshold,
+            RolloutMove::FirstBatch(agents) => agents.contains(uid),
+            RolloutMove::Stage(_) => added.contains(uid),
+            RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,
+        });
+    covered.map(|(_, uid)| *uid).collect()
 }
 
 /// Clears the failures of the retried agents, then takes a step. Returns `false` if the step should be retried.
@@ -359,7 +370,7 @@ mod tests {
     fn disconnects_do_not_lower_the_failure_limit_of_a_version() {
         let mut watch = GroupWatch::default();
         let sizes = [(1, 80), (1, 100), (1, 20), (2, 20)]
-            .map(|(version, connected)| watch.size(ConfigHash([version; 32]), connected));
+            .map(|(version, connected)| watch.peak_size(ConfigHash([version; 32]), connected));
         assert_eq!(sizes, [80, 100, 100, 20]);
     }
 }

@@ -7,8 +7,9 @@
 //! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
 //! ten agents is evaluated together with the preceding agents.
 //!
-//! Until an agent has confirmed the version, the batch is a list of agents. A threshold would also
-//! cover any number of agents that connect later.
+//! Each agent has a fixed position in the rollout order, its placement. A rollout normally covers the agents whose
+//! placement is below a threshold. Until an agent has confirmed the version, the batch is an explicit list of agents
+//! instead, because a threshold would also cover any number of agents that connect later.
 //!
 //! A polling agent can be dead for minutes without being noticed, so it only counts from its first
 //! request after the batch was opened.
@@ -65,11 +66,11 @@ pub struct PlannerInput<'a> {
     pub members: &'a [RolloutMember],
     /// Agents placed below this value are offered the next version.
     pub threshold: u64,
-    /// Whether the rollout has a record to hold its first batch. Older feature levels have none.
+    /// Whether the rollout has a record in which its first batch can be stored. Older feature levels have no records.
     pub has_record: bool,
     /// The candidate version and its current batch.
     pub candidate: &'a Candidate,
-    /// The time that a batch has to confirm.
+    /// The time within which the agents of a batch must confirm the version.
     pub timeout_ms: u64,
     /// Fleet time since which the batch has been open and observed by this duty.
     pub since_ms: u64,
@@ -88,18 +89,19 @@ pub enum Decision {
     Wait {
         /// Fleet time of the next check; `None` if only a change of the fleet can make a step due.
         until_ms: Option<u64>,
-        /// Whether no agent of the batch is outstanding.
+        /// Whether the planner has stopped waiting for results from the current batch.
         is_complete: bool,
     },
 }
 
 /// The member counts of the current batch.
 struct BatchCounts {
+    /// Agents whose placement is below the threshold, including those of earlier batches.
     covered: usize,
     /// Agents added by this batch.
     added: usize,
     /// Agents added by this batch, except those that have not polled.
-    added_reached: usize,
+    added_polled: usize,
     /// The number of agents evaluated. The batch is padded to ten with preceding agents, and agents that have not
     /// polled are left out.
     evaluated: usize,
@@ -114,11 +116,11 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         .members
         .partition_point(|member| member.placement < input.threshold);
     let batch = &input.members[..covered];
-    let is_proven = input.threshold > FIRST_BATCH_THRESHOLD
+    let is_confirmed_by_any = input.threshold > FIRST_BATCH_THRESHOLD
         || batch
             .iter()
             .any(|member| member.status == MemberStatus::Confirmed);
-    if is_proven || !input.has_record {
+    if is_confirmed_by_any || !input.has_record {
         return decision;
     }
     let step = |members: &[RolloutMember]| {
@@ -126,12 +128,12 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         Decision::Move(RolloutMove::FirstBatch(agents))
     };
     // The batch grows while none of its agents has polled. Shrink it again as soon as one has.
-    let (reached, unreached): (Vec<RolloutMember>, Vec<_>) = batch
+    let (polled, not_polled): (Vec<RolloutMember>, Vec<_>) = batch
         .iter()
         .partition(|member| member.status != MemberStatus::NotPolled);
-    let needed = reached.len().max(FIRST_BATCH);
-    if !reached.is_empty() && covered > needed {
-        return step(&[reached, unreached].concat()[..needed]);
+    let needed = polled.len().max(FIRST_BATCH);
+    if !polled.is_empty() && covered > needed {
+        return step(&[polled, not_polled].concat()[..needed]);
     }
     match decision {
         Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => {
@@ -158,7 +160,7 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
         return wait(None, true);
     }
     let quiet_until_ms = deadline_ms.min(input.since_ms.saturating_add(QUIET_MS));
-    if is_opened && batch.added > 0 && batch.added_reached == 0 && input.now_ms < quiet_until_ms {
+    if is_opened && batch.added > 0 && batch.added_polled == 0 && input.now_ms < quiet_until_ms {
         return wait(Some(quiet_until_ms), false);
     }
     if batch.covered == total && is_opened {
@@ -173,7 +175,7 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
             wait(None, true)
         };
     }
-    let target = target(&batch, total, is_opened, is_timed_out).min(total);
+    let target = next_coverage(&batch, total, is_opened, is_timed_out).min(total);
     if target <= batch.covered {
         return wait((is_opened && !is_timed_out).then_some(deadline_ms), true);
     }
@@ -205,33 +207,34 @@ fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
     };
     let covered = below(input.threshold);
     let base = below(input.candidate.base).min(covered);
-    // A small batch is too small a sample, so include preceding agents.
+    // A batch of fewer than ten agents is too small a sample, so include the agents that precede it.
     let from = base.min(covered.saturating_sub(FIRST_BATCH));
-    let count_from = |from: usize, status: MemberStatus| {
+    let count_status_from = |from: usize, status: MemberStatus| {
         let members = input.members[from..covered].iter();
         members.filter(|member| member.status == status).count()
     };
     BatchCounts {
         covered,
         added: covered - base,
-        added_reached: covered - base - count_from(base, MemberStatus::NotPolled),
-        evaluated: covered - from - count_from(from, MemberStatus::NotPolled),
-        confirmed: count_from(from, MemberStatus::Confirmed),
-        waiting: count_from(from, MemberStatus::Waiting),
+        added_polled: covered - base - count_status_from(base, MemberStatus::NotPolled),
+        evaluated: covered - from - count_status_from(from, MemberStatus::NotPolled),
+        confirmed: count_status_from(from, MemberStatus::Confirmed),
+        waiting: count_status_from(from, MemberStatus::Waiting),
     }
 }
 
 /// Returns the total number of agents that the next step may cover.
 ///
 /// Agents that never polled are replaced, because they did not receive the version. Agents that
-/// received it and went silent are not. A small group tries one agent at a time until one confirms.
-fn target(batch: &BatchCounts, total: usize, is_opened: bool, is_timed_out: bool) -> usize {
+/// received it and then stopped responding are not replaced. In a small group, one agent at a time is added until one
+/// confirms.
+fn next_coverage(batch: &BatchCounts, total: usize, is_opened: bool, is_timed_out: bool) -> usize {
     let first_size = if total < SMALL_GROUP { 1 } else { FIRST_BATCH };
     if !is_opened || batch.covered == 0 {
         return first_size;
     }
     let growth = (batch.covered * batch.confirmed).div_ceil(batch.evaluated.max(1));
-    let none_polled = batch.added > 0 && batch.added_reached == 0;
+    let none_polled = batch.added > 0 && batch.added_polled == 0;
     if growth == 0 && batch.covered < FIRST_BATCH {
         return batch.covered + usize::from(is_timed_out || none_polled);
     }

@@ -32,7 +32,7 @@ pub struct ProgressCounts {
     /// Members that were sent the version and neither confirmed nor failed in time.
     pub silent: u32,
     /// Connected members that still report the version.
-    pub holding: u32,
+    pub still_reporting: u32,
 }
 
 /// One member's progress with the version.
@@ -66,21 +66,21 @@ impl ProgressCounts {
         self.confirmed += u32::from(member.is_confirmed);
         self.failed += u32::from(member.has_failed && (member.is_connected || member.has_seen));
         self.silent += u32::from(is_silent);
-        self.holding += u32::from(member.is_connected && member.reports);
+        self.still_reporting += u32::from(member.is_connected && member.reports);
     }
 
     /// Returns the new counters of a rollout or a stage.
     fn counts(self, stored: RolloutCounts, state: RolloutState) -> RolloutCounts {
-        // Keep the highest counts while agents are leaving the version.
-        let floor = if state == RolloutState::RollingBack {
+        // During a rollback, agents return to the old version, so the counts must not drop below the stored ones.
+        let minimum = if state == RolloutState::RollingBack {
             stored
         } else {
             RolloutCounts::default()
         };
         RolloutCounts {
-            agents: self.agents.max(floor.agents),
-            confirmed: self.confirmed.max(floor.confirmed),
-            silent: self.silent.max(floor.silent),
+            agents: self.agents.max(minimum.agents),
+            confirmed: self.confirmed.max(minimum.confirmed),
+            silent: self.silent.max(minimum.silent),
             ..stored
         }
     }
@@ -88,22 +88,22 @@ impl ProgressCounts {
 
 /// Returns the progress of the opened stages, or nothing if it has not changed.
 fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
-    let noted = open.stages.iter().map(|stage| StageNote {
+    let stored = open.stages.iter().map(|stage| StageNote {
         counts: stage.counts,
         disconnected: stage.counted.disconnected,
     });
-    let notes: Vec<_> = noted
+    let notes: Vec<_> = stored
         .clone()
         .zip(&census.staged.stages)
-        .map(|(noted, observed)| StageNote {
-            counts: observed.tally.counts(noted.counts, open.state),
-            // Once a gate has fired, keep the count that was recorded.
+        .map(|(stored, observed)| StageNote {
+            counts: observed.tally.counts(stored.counts, open.state),
+            // Once a gate (a failure limit) has been reached, keep the count that was recorded.
             disconnected: open
                 .gate
-                .map_or(observed.disconnected, |_| noted.disconnected),
+                .map_or(observed.disconnected, |_| stored.disconnected),
         })
         .collect();
-    if noted.eq(notes.iter().copied()) {
+    if stored.eq(notes.iter().copied()) {
         Vec::new()
     } else {
         notes
@@ -131,7 +131,7 @@ fn waiting_for(
     let (from_ms, is_done) = match open.state {
         // A version that no connected agent runs has not succeeded.
         RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
-        RolloutState::RollingBack if tally.holding == 0 => return WaitingFor::Nothing,
+        RolloutState::RollingBack if tally.still_reporting == 0 => return WaitingFor::Nothing,
         RolloutState::RollingBack => (Some(open.changed_at_ms), true),
         RolloutState::Paused
         | RolloutState::Succeeded
@@ -164,7 +164,7 @@ pub async fn propose_progress(
     lease: &LeaseGuard,
     fleet: &Fleet,
     groups: &BTreeMap<Arc<str>, Census>,
-    noted_ms: &mut u64,
+    last_proposed_ms: &mut u64,
     now_ms: u64,
 ) -> Option<u64> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
@@ -194,11 +194,11 @@ pub async fn propose_progress(
     if notes.is_empty() {
         return wake_ms;
     }
-    let due_ms = noted_ms.saturating_add(PROGRESS_INTERVAL_MS);
+    let due_ms = last_proposed_ms.saturating_add(PROGRESS_INTERVAL_MS);
     if now_ms < due_ms {
         return Some(wake_ms.map_or(due_ms, |wake_ms| wake_ms.min(due_ms)));
     }
-    *noted_ms = now_ms;
+    *last_proposed_ms = now_ms;
     let has_more = notes.len() > ROLLOUT_NOTES_MAX;
     // Finished rollouts go first, because they need no space in later entries.
     notes.sort_by_key(|note| !note.is_over);
@@ -287,7 +287,7 @@ pub(super) mod tests {
             confirmed: 1,
             failed: 1,
             silent: 2,
-            holding: 4,
+            still_reporting: 4,
         };
         assert_eq!(tally, expected);
     }
@@ -325,7 +325,7 @@ pub(super) mod tests {
         let mut tally = ProgressCounts {
             agents: 9,
             confirmed: 2,
-            holding: 1,
+            still_reporting: 1,
             ..ProgressCounts::default()
         };
         assert_eq!(
@@ -335,9 +335,9 @@ pub(super) mod tests {
         assert_eq!(
             waiting_for(&rolling_back, tally, None, (60, 161)),
             WaitingFor::Nothing,
-            "it may be stuck"
+            "a stuck agent should not delay the end beyond the timeout"
         );
-        tally.holding = 0;
+        tally.still_reporting = 0;
         assert_eq!(
             waiting_for(&rolling_back, tally, None, (60, 101)),
             WaitingFor::Nothing

@@ -1,4 +1,7 @@
 //! Finds and logs new quarantines, on the node that runs the rollout duty.
+//!
+//! A version is quarantined when it has failed on too many agents of a group. It is then no longer offered to that
+//! group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +47,7 @@ impl QuarantineTracker {
         new
     }
 
-    /// Warns of each quarantine that is new.
+    /// Logs a warning for each new quarantine.
     pub fn log_new(&mut self, fleet: &Fleet, wall_ms: u64) {
         for (group, quarantine) in self.take_new(fleet, wall_ms) {
             tracing::warn!(

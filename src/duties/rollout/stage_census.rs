@@ -7,10 +7,10 @@ use super::health::UNHEALTHY_MS;
 use super::progress::{MemberProgress, ProgressCounts};
 use crate::rollouts::coverage::Coverage;
 
-/// The members of a group with a staged rollout.
+/// The member counts of a group with a staged rollout.
 #[derive(Debug, Default)]
 pub(crate) struct StageCensus {
-    /// One tally for each opened stage.
+    /// The counts of each opened stage.
     pub(super) stages: Vec<StageTally>,
     pub(super) coverage: Coverage,
     /// Fleet time at which the next lost agent counts as disconnected.
@@ -25,7 +25,7 @@ pub(super) struct StageTally {
     pub(super) tally: ProgressCounts,
     /// Members that are connected and have confirmed.
     pub(super) running: u32,
-    /// Members whose answer is expected.
+    /// Members that are expected to report a result and have not done so yet.
     pub(super) outstanding: u32,
     /// Members that are connected and still have to be sent the version.
     pub(super) unsent: u32,

@@ -1,5 +1,6 @@
-//! Counts state changes of rollouts and fired gates. Only the node with the duty counts, so that the sum over all
-//! nodes includes each event once.
+//! Updates the metrics for rollout state changes and for gates (failure limits) that were reached.
+//!
+//! Only the node that runs the rollout duty counts, so that the sum over all nodes includes each event once.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Posts each new quarantine to `rollout.webhook_url`, on the node that runs the rollout duty.
+//! Sends a notification to `rollout.webhook_url` when a version is quarantined because it failed on too many agents.
+//! Runs on the node that holds the rollout lease.
 //!
 //! Pending notifications are not replicated. If the lease holder changes, a notification may be repeated, or its
 //! retries may end early.
@@ -22,10 +23,10 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The time limit of one attempt.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of attempts. Their pauses double and add up to about a minute.
+/// The number of attempts. The pauses between them double, and add up to about a minute.
 const ATTEMPTS: u32 = 7;
 
-/// Posts notifications one at a time while the lease is held. Returns immediately without a URL.
+/// Posts notifications one at a time while the lease is held. Returns immediately if `url` is `None`.
 pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
     let Some(url) = url else { return };
     let server = lease.server();

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::view::reported::encoded;
 
+/// Returns the stored JSON of an event and of its document, and asserts the properties that all events share.
 fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     let pending = PendingEvent {
         at_ms: 7,
@@ -16,8 +17,9 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
         event,
     };
     let (event, document) = to_stored(&pending, &BTreeSet::new());
-    let (again, repeated) = to_stored(&pending, &event.document.into_iter().collect());
-    assert_eq!((&again, repeated), (&event, None));
+    let (second_event, second_document) =
+        to_stored(&pending, &event.document.into_iter().collect());
+    assert_eq!((&second_event, second_document), (&event, None));
     assert!(
         event.body.len() <= EVENT_BYTES_MAX,
         "{} bytes",
@@ -25,13 +27,13 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     );
     assert_eq!((event.at_ms, event.fence), (7, Fence(3)));
     assert_eq!(event.kind, pending.event.kind());
-    let names = document.as_ref().map(|document| document.hash);
-    assert_eq!(event.document, names);
-    let body: Value = serde_json::from_str(&event.body).expect("JSON");
+    let document_hash = document.as_ref().map(|document| document.hash);
+    assert_eq!(event.document, document_hash);
+    let body: Value = serde_json::from_str(&event.body).expect("the body should be JSON");
     assert!(body.is_object());
     let document = document.map(|document| {
         assert!(document.body.len() <= DOCUMENT_BYTES_MAX);
-        serde_json::from_str(&document.body).expect("JSON")
+        serde_json::from_str(&document.body).expect("the body should be JSON")
     });
     (body, document)
 }
@@ -74,7 +76,7 @@ fn connection_events_include_transport_reason_and_fence() {
 }
 
 #[test]
-fn a_health_tree_has_times_and_components_and_no_secret() {
+fn health_event_includes_times_and_components_and_is_redacted() {
     let component = wire::ComponentHealth {
         status: "StatusOK".to_owned(),
         healthy: true,
@@ -95,7 +97,7 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
 
 /// A supervisor may send a megabyte of its collector's log, with the cause at the end.
 #[test]
-fn a_long_error_keeps_both_ends() {
+fn a_long_error_is_shortened_in_the_middle() {
     let log = "info\t\u{1b}[0m nothing to see\n".repeat(40_000);
     let error = format!("collector exited\n{log}address already in use\n");
     let health = AgentEvent::Health(encoded(&wire::ComponentHealth {
@@ -109,7 +111,7 @@ fn a_long_error_keeps_both_ends() {
     };
     for (event, field) in [(health, "last_error"), (failed, "error")] {
         let (body, _) = event_json(event);
-        let text = body[field].as_str().expect("a text");
+        let text = body[field].as_str().expect("the field should be a string");
         assert!(text.starts_with("collector exited\n"), "{text}");
         assert!(text.ends_with("\naddress already in use"), "{text}");
         assert!(text.len() > 8 * 1024, "{}", text.len());
@@ -215,16 +217,18 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
             {"name": "other", "content_type": "text/yaml", "bytes": 2},
         ]})
     );
-    let document = document.expect("a document");
+    let document = document.expect("the event should have a document");
     assert_eq!(
         (&document["hash"], &document["redacted"]),
         (&hash.into(), &true.into())
     );
-    let text = document["files"][0]["body"].as_str().expect("a text");
+    let text = document["files"][0]["body"]
+        .as_str()
+        .expect("the field should be a string");
     assert!(text.contains("otlp") && !text.contains("hunter2"), "{text}");
 
-    // Too large before and after conversion: an invalid byte becomes a three-byte replacement
-    // character.
+    // The first body is too large as it is. The second becomes too large in the conversion to UTF-8, which replaces
+    // each invalid byte with a three-byte character.
     for large in [
         vec![b'x'; DOCUMENT_BYTES_MAX + 1],
         vec![0xff; DOCUMENT_BYTES_MAX / 2],
@@ -266,8 +270,8 @@ fn any_tree() -> impl Strategy<Value = wire::ComponentHealth> {
 }
 
 fn any_event() -> impl Strategy<Value = AgentEvent> {
-    let noise = || proptest::collection::vec(any::<u8>(), 0..400).prop_map(Bytes::from);
-    let files = proptest::collection::vec((any_text(), noise()), 0..6);
+    let random_bytes = || proptest::collection::vec(any::<u8>(), 0..400).prop_map(Bytes::from);
+    let files = proptest::collection::vec((any_text(), random_bytes()), 0..6);
     let package = (any_text(), any::<i32>(), any_text()).prop_map(|(version, status, error)| {
         wire::PackageStatus {
             agent_has_version: version,
@@ -279,9 +283,9 @@ fn any_event() -> impl Strategy<Value = AgentEvent> {
     let packages = proptest::collection::btree_map(any_text(), package, 0..6);
     prop_oneof![
         any_tree().prop_map(|tree| AgentEvent::Health(encoded(&tree))),
-        noise().prop_map(AgentEvent::Health),
-        noise().prop_map(AgentEvent::Packages),
-        noise().prop_map(|body| AgentEvent::EffectiveConfig {
+        random_bytes().prop_map(AgentEvent::Health),
+        random_bytes().prop_map(AgentEvent::Packages),
+        random_bytes().prop_map(|body| AgentEvent::EffectiveConfig {
             hash: BodyHash([1; 32]),
             body
         }),
@@ -298,7 +302,7 @@ fn any_event() -> impl Strategy<Value = AgentEvent> {
                 ..Default::default()
             }))
         ),
-        (noise(), any_text()).prop_map(|(hash, error)| AgentEvent::ConfigStatus {
+        (random_bytes(), any_text()).prop_map(|(hash, error)| AgentEvent::ConfigStatus {
             hash: hash.to_vec().into(),
             status: ConfigStatus::Failed,
             error: error.into(),

@@ -1,4 +1,4 @@
-//! Exports this node's events from its spool to Postgres.
+//! Exports this node's events from its spool (the history files on its disk) to Postgres.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,32 +23,32 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval of health checks while idle, which keep the readiness status current.
 const HEALTH_CHECK_MS: u64 = 5_000;
 
-/// The latest state is written at least this often while events come one by one.
-const SETTLES_EVERY_MS: u64 = 1_000;
+/// The interval at which the latest state of agents is written to Postgres while events arrive one at a time.
+const LATEST_STATE_INTERVAL_MS: u64 = 1_000;
 
 /// The interval between checks of the schema and partitions.
 const SCHEMA_CHECK_MS: u64 = 60_000;
 
 /// The dependencies of the export task.
 pub struct ExportContext {
-    /// The destination.
-    pub external: PostgresHandle,
-    /// The source.
+    /// The database to which events are written.
+    pub postgres: PostgresHandle,
+    /// The files from which events are read.
     pub spool: Arc<Spool>,
     /// Signals newly flushed events.
     pub flushed: FlushWatch,
-    /// The clocks.
+    /// Provides wall time and boot time.
     pub clock: Arc<dyn Clock>,
     /// Provides the cluster's lineage.
     pub consensus: Consensus,
     /// The retention period in days. Older events share the oldest partition.
-    pub kept_days: u32,
+    pub retention_days: u32,
 }
 
 impl std::fmt::Debug for ExportContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ExportContext")
-            .field("external", &self.external)
+            .field("postgres", &self.postgres)
             .finish_non_exhaustive()
     }
 }
@@ -61,7 +61,7 @@ pub async fn drive(export: ExportContext, stop: CancellationToken) {
     let work = move || {
         runtime.block_on(async {
             tokio::select! {
-                () = work(export) => {}
+                () = export_loop(export) => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -75,10 +75,11 @@ pub async fn drive(export: ExportContext, stop: CancellationToken) {
 #[derive(Debug, Default)]
 struct PostgresChecks {
     /// Boot time of the last successful schema check.
-    prepared_ms: Option<u64>,
+    schema_checked_ms: Option<u64>,
     /// Boot time of the last response of any kind.
-    last_ms: Option<u64>,
-    /// The lineage and its number in Postgres. It changes when this node joins another cluster.
+    last_response_ms: Option<u64>,
+    /// The cluster's lineage (the ID of its history) and the number that Postgres assigned to it. The lineage changes
+    /// when this node joins another cluster.
     lineage: Option<(u128, u64)>,
 }
 
@@ -86,15 +87,15 @@ impl PostgresChecks {
     /// Runs the schema and health checks that are due. Returns the cluster's number in Postgres.
     async fn refresh(&mut self, export: &ExportContext) -> Result<u64, Error> {
         let now_ms = export.clock.boot_ms();
-        let within = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
-        if !within(self.prepared_ms, SCHEMA_CHECK_MS) {
-            prepare(&export.external).await?;
-            self.prepared_ms = Some(now_ms);
-            self.last_ms = Some(now_ms);
+        let is_recent = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
+        if !is_recent(self.schema_checked_ms, SCHEMA_CHECK_MS) {
+            prepare(&export.postgres).await?;
+            self.schema_checked_ms = Some(now_ms);
+            self.last_response_ms = Some(now_ms);
             self.lineage = None;
-        } else if !within(self.last_ms, HEALTH_CHECK_MS) {
-            export.external.servers.check().await?;
-            self.last_ms = Some(now_ms);
+        } else if !is_recent(self.last_response_ms, HEALTH_CHECK_MS) {
+            export.postgres.servers.check().await?;
+            self.last_response_ms = Some(now_ms);
         }
         let lineage = export.consensus.view().fleet.meta().lineage;
         if let Some((cached_lineage, number)) = self.lineage
@@ -102,39 +103,39 @@ impl PostgresChecks {
         {
             return Ok(number);
         }
-        let mut connection = export.external.servers.primary().await?;
+        let mut connection = export.postgres.servers.primary().await?;
         let number = lineage::number(&mut connection, lineage).await?;
         self.lineage = Some((lineage, number));
         Ok(number)
     }
 }
 
-async fn work(mut export: ExportContext) {
+async fn export_loop(mut export: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut checks = PostgresChecks::default();
     let mut settled_ms = 0;
     let mut backoff = Backoff::new();
     loop {
         let now_ms = export.clock.boot_ms();
-        if now_ms >= settled_ms + SETTLES_EVERY_MS {
+        if now_ms >= settled_ms + LATEST_STATE_INTERVAL_MS {
             settled_ms = now_ms;
             exporter.settle();
         }
-        match run(&export, &mut exporter, &mut checks).await {
+        match export_flushed(&export, &mut exporter, &mut checks).await {
             Ok(()) => {
                 backoff.reset();
-                let more = tokio::time::timeout(POLL_INTERVAL, export.flushed.more());
+                let more = tokio::time::timeout(POLL_INTERVAL, export.flushed.changed());
                 if let Ok(false) = more.await {
                     break;
                 }
             }
             Err(error) => {
                 export
-                    .external
+                    .postgres
                     .report_failure(PostgresTask::Export, reason(&*error));
                 checks = PostgresChecks::default();
                 update_lag(&export);
-                let writer_stopped = async { while export.flushed.more().await {} };
+                let writer_stopped = async { while export.flushed.changed().await {} };
                 if tokio::time::timeout(backoff.next_delay(), writer_stopped)
                     .await
                     .is_ok()
@@ -146,7 +147,7 @@ async fn work(mut export: ExportContext) {
     }
     // Export the rest now, because a node that is being replaced never starts again.
     exporter.settle();
-    if let Err(error) = run(&export, &mut exporter, &mut checks).await {
+    if let Err(error) = export_flushed(&export, &mut exporter, &mut checks).await {
         tracing::warn!(
             reason = reason(&*error),
             "the last history events stay in the spool"
@@ -155,15 +156,15 @@ async fn work(mut export: ExportContext) {
 }
 
 /// Exports all flushed events.
-async fn run(
+async fn export_flushed(
     export: &ExportContext,
     exporter: &mut Exporter,
     checks: &mut PostgresChecks,
 ) -> Result<(), SinkError> {
     loop {
         let number = checks.refresh(export).await?;
-        let servers = export.external.servers.clone();
-        let sink = PostgresSink::new(servers, export.kept_days, number);
+        let servers = export.postgres.servers.clone();
+        let sink = PostgresSink::new(servers, export.retention_days, number);
         let progress = exporter.step(&export.spool, &sink).await?;
         let ExportStep {
             exported,
@@ -179,10 +180,10 @@ async fn run(
             DropReason::SetBack.count(set_back);
         }
         if exported > 0 {
-            checks.last_ms = Some(export.clock.boot_ms());
+            checks.last_response_ms = Some(export.clock.boot_ms());
         }
         // Report success after each step, because a backlog can take long to drain.
-        export.external.report_success(PostgresTask::Export);
+        export.postgres.report_success(PostgresTask::Export);
         if !more {
             metrics::gauge!(names::HISTORY_LAG).set(0.0);
             return Ok(());

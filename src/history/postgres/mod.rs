@@ -1,7 +1,7 @@
 //! A node's handle to Postgres, and the status of the tasks that write to it.
 //!
-//! Every node runs the [`exporter`]. The audit export and retention are duties under a lease. While
-//! Postgres is unavailable, data waits in the spool or the fleet.
+//! Every node runs the [`exporter`]. The audit export and retention run on one node at a time, under a lease. While
+//! Postgres is unavailable, data waits in the spool (the node's history files) or in the replicated state.
 
 pub(crate) mod backoff;
 pub mod exporter;
@@ -20,7 +20,7 @@ use crate::config::{self, PostgresTls};
 /// The Postgres servers and the status of the tasks that use them. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct PostgresHandle {
-    /// Its servers.
+    /// The primary and the optional read replica.
     pub servers: Arc<Postgres>,
     errors: Arc<Mutex<TaskErrors>>,
     /// Whether the schema has the version that this build expects.
@@ -45,7 +45,7 @@ pub enum PostgresTask {
     Partitions,
     /// The export of audit records and deliveries.
     AuditExport,
-    /// Retention.
+    /// The deletion of expired data.
     Retention,
 }
 
@@ -73,17 +73,17 @@ impl PostgresHandle {
     /// Returns the error of the first failing task, if any.
     pub fn last_error(&self) -> Option<String> {
         let errors = self.errors.lock();
-        let all = [
+        let task_errors = [
             &errors.export,
             &errors.partitions,
             &errors.audit_export,
             &errors.retention,
         ];
-        all.into_iter().flatten().next().cloned()
+        task_errors.into_iter().flatten().next().cloned()
     }
 
     /// Waits until the schema is known to be current.
-    pub(crate) async fn prepared(&self) {
+    pub(crate) async fn wait_for_schema(&self) {
         // Cannot fail, because `self` owns the sender.
         drop(self.prepared.subscribe().wait_for(|ready| *ready).await);
     }
@@ -148,13 +148,13 @@ pub fn options(config: &config::PostgresSection) -> Option<Options> {
 }
 
 /// Migrates the schema and creates partitions for the coming days.
-async fn prepare(external: &PostgresHandle) -> Result<(), Error> {
-    let servers = &external.servers;
+async fn prepare(handle: &PostgresHandle) -> Result<(), Error> {
+    let servers = &handle.servers;
     match servers.check().await {
         Ok(_version) => {}
         Err(error @ Error::SchemaNewer { .. }) => {
             // Stop all writers on this node.
-            external.prepared.send_replace(false);
+            handle.prepared.send_replace(false);
             return Err(error);
         }
         Err(Error::SchemaOlder { .. }) => {
@@ -171,11 +171,11 @@ async fn prepare(external: &PostgresHandle) -> Result<(), Error> {
     // Use the database's clock: a wrong local one would leave stray partitions.
     let now_ms = postgres::partitions::now_ms(&mut connection).await?;
     match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
-        Ok(_made) => external.report_success(PostgresTask::Partitions),
+        Ok(_created) => handle.report_success(PostgresTask::Partitions),
         Err(error) if error.is_transient() => return Err(error),
         // In the meantime, rows go to the nearest partition.
-        Err(error) => external.report_failure(PostgresTask::Partitions, error.reason()),
+        Err(error) => handle.report_failure(PostgresTask::Partitions, error.reason()),
     }
-    external.prepared.send_replace(true);
+    handle.prepared.send_replace(true);
     Ok(())
 }

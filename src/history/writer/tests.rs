@@ -25,10 +25,11 @@ struct MemorySink {
     /// The number of events after which appends fail.
     fails_after: Option<usize>,
     /// Flushes wait until this is unlocked.
-    slow: Mutex<()>,
-    /// The size limit in events. `held` has the current and the peak count.
-    cap: Option<usize>,
-    held: Mutex<(usize, usize)>,
+    flush_lock: Mutex<()>,
+    /// The size limit in events.
+    capacity: Option<usize>,
+    /// The current and the peak number of stored events.
+    stored_counts: Mutex<(usize, usize)>,
 }
 
 impl EventSink for MemorySink {
@@ -36,15 +37,15 @@ impl EventSink for MemorySink {
         if self.full.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
-        let left = self
+        let remaining = self
             .fails_after
             .map(|fails_after| fails_after - self.appended.lock().len());
-        let accepted = events.len().min(left.unwrap_or(usize::MAX));
+        let accepted = events.len().min(remaining.unwrap_or(usize::MAX));
         self.appended.lock().extend_from_slice(&events[..accepted]);
         self.documents.lock().extend_from_slice(documents);
-        let mut held = self.held.lock();
-        held.0 += accepted;
-        held.1 = held.1.max(held.0);
+        let mut stored_counts = self.stored_counts.lock();
+        stored_counts.0 += accepted;
+        stored_counts.1 = stored_counts.1.max(stored_counts.0);
         if accepted < events.len() {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
@@ -52,22 +53,25 @@ impl EventSink for MemorySink {
     }
 
     fn flush(&self) -> io::Result<u64> {
-        drop(self.slow.lock());
+        drop(self.flush_lock.lock());
         let number = self.appended.lock().len();
         self.flushes.lock().push(number);
         Ok(number as u64)
     }
 
     fn is_full(&self) -> bool {
-        self.cap.is_some_and(|cap| self.held.lock().0 > cap)
+        self.capacity
+            .is_some_and(|capacity| self.stored_counts.lock().0 > capacity)
     }
 
     fn trim(&self, _wall_ms: u64) -> io::Result<TrimResult> {
-        let mut held = self.held.lock();
-        let over = self.cap.map_or(0, |cap| held.0.saturating_sub(cap));
-        held.0 -= over;
+        let mut stored_counts = self.stored_counts.lock();
+        let excess = self
+            .capacity
+            .map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
+        stored_counts.0 -= excess;
         Ok(TrimResult {
-            dropped: over as u64,
+            dropped: excess as u64,
             ..TrimResult::default()
         })
     }
@@ -76,7 +80,7 @@ impl EventSink for MemorySink {
         0
     }
 
-    fn is_history(&self) -> bool {
+    fn is_final_storage(&self) -> bool {
         true
     }
 }
@@ -94,18 +98,18 @@ fn pending(number: u64) -> PendingEvent {
 
 fn start_writer() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
     let (queue, memory) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
-    let flushed =
-        start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("the writer starts");
+    let flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock))
+        .expect("the writer should start");
     (queue, memory, flushed)
 }
 
 async fn wait_for_flush(flushed: &mut FlushWatch, number: u64) {
     let waited = tokio::time::timeout(TIMEOUT, async {
         while flushed.number() < number {
-            assert!(flushed.more().await);
+            assert!(flushed.changed().await);
         }
     });
-    waited.await.expect("the events are flushed in time");
+    waited.await.expect("the events should be flushed in time");
 }
 
 #[tokio::test]
@@ -113,30 +117,30 @@ async fn full_spool_is_trimmed_before_the_next_append() {
     let (queue, memory) = (
         HistoryQueue::new(),
         Arc::new(MemorySink {
-            cap: Some(10),
+            capacity: Some(10),
             ..MemorySink::default()
         }),
     );
-    let mut flushed =
-        start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("the writer starts");
-    let slow = memory.slow.lock();
+    let mut flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock))
+        .expect("the writer should start");
+    let flush_guard = memory.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
-    drop(slow);
+    drop(flush_guard);
     wait_for_flush(&mut flushed, 5_000).await;
-    let peak = memory.held.lock().1;
+    let peak = memory.stored_counts.lock().1;
     assert!(peak <= 10 + GROUP_EVENTS, "{peak} events at once");
 }
 
 #[tokio::test]
 async fn events_are_written_in_order_and_share_flushes() {
     let (queue, memory, mut flushed) = start_writer();
-    let held = memory.slow.lock();
+    let flush_guard = memory.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
-    drop(held);
+    drop(flush_guard);
     wait_for_flush(&mut flushed, 5_000).await;
     let times: Vec<_> = memory
         .appended
@@ -156,20 +160,20 @@ async fn writer_recovers_after_a_full_disk() {
     wait_for_flush(&mut flushed, 1).await;
     memory.full.store(true, Ordering::Relaxed);
     queue.push(pending(2));
-    let tried = tokio::time::timeout(TIMEOUT, async {
+    let drained = tokio::time::timeout(TIMEOUT, async {
         while queue.len() > 0 {
             tokio::task::yield_now().await;
         }
     });
-    tried.await.expect("the writer takes the event");
+    drained.await.expect("the writer should take the event");
     queue.push(pending(3));
     memory.full.store(false, Ordering::Relaxed);
     queue.push(pending(4));
     wait_for_flush(&mut flushed, 2).await;
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.written())
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
         .await
-        .expect("the writer stops");
+        .expect("the writer should stop");
     let times: Vec<_> = memory
         .appended
         .lock()
@@ -177,7 +181,10 @@ async fn writer_recovers_after_a_full_disk() {
         .map(|event| event.at_ms)
         .collect();
     assert_eq!(
-        (times[0], *times.last().expect("an event was written")),
+        (
+            times[0],
+            *times.last().expect("an event should have been written")
+        ),
         (1, 4)
     );
 }
@@ -189,9 +196,9 @@ async fn queued_events_are_flushed_on_shutdown() {
         queue.push(pending(number));
     }
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.written())
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
         .await
-        .expect("the writer stops");
+        .expect("the writer should stop");
     assert_eq!(memory.flushes.lock().last(), Some(&2_500));
 }
 
@@ -211,6 +218,7 @@ fn each_event_is_counted_as_written_or_as_dropped() {
             writer.write(&events);
         }
     });
+    // Of the 15 events, the sink accepted 7 and rejected 8.
     let rendered = metrics_handle.render();
     assert!(
         rendered.contains("ampora_history_written_total 7\n"),

@@ -1,4 +1,4 @@
-//! Events and their encoding. An event is encoded once for all subscribers.
+//! The events of the API's event stream, and their encoding. An event is encoded once for all subscribers.
 
 use std::sync::{Arc, OnceLock};
 
@@ -58,7 +58,7 @@ pub(super) enum Payload {
     Agent(AgentChange),
     Encoded {
         text: Arc<str>,
-        /// The text for viewers.
+        /// The text with secrets redacted, for subscribers with the viewer role.
         redacted: Arc<str>,
         /// Only subscribers that follow this dispatch get the event.
         dispatch: Option<DispatchId>,
@@ -78,8 +78,9 @@ impl LiveEvent {
         at_ms: u64,
         object: impl Fn(Role) -> T,
     ) -> Self {
-        let texts = [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
-        Self::encoded(kind, texts, None)
+        let encodings =
+            [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
+        Self::encoded(kind, encodings, None)
     }
 
     /// Creates the event for a changed delivery.
@@ -125,11 +126,12 @@ pub(crate) struct AgentChange {
     /// The first log entry in the batch that changed the agent. `None` if a timeout or a node caused the change.
     pub(crate) first_index: Option<u64>,
     /// The cached encodings, indexed by `[is_redacted][matches]`.
-    texts: [[OnceLock<Arc<str>>; 2]; 2],
+    encodings: [[OnceLock<Arc<str>>; 2]; 2],
 }
 
 impl AgentChange {
-    /// Returns the agents whose own record or state differs, sorted by uid. Ignores effects of group changes.
+    /// Returns the agents whose record or state differs between the two indexes, sorted by uid. Agents that were only
+    /// affected by a change to their group are omitted.
     pub(crate) fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
         let changes = new.changed_since(old).into_iter().filter_map(|uid| {
             let (before, after) = (old.agent(uid), new.agent(uid));
@@ -142,7 +144,7 @@ impl AgentChange {
                 agent: Arc::clone(after.or(before)?),
                 component: None,
                 first_index: None,
-                texts: Default::default(),
+                encodings: Default::default(),
             })
         });
         changes.collect()
@@ -150,7 +152,7 @@ impl AgentChange {
 
     pub(super) fn text(&self, at_ms: u64, role: Role, matches: bool) -> &Arc<str> {
         let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
-        self.texts[usize::from(is_redacted)][usize::from(matches)].get_or_init(|| {
+        self.encodings[usize::from(is_redacted)][usize::from(matches)].get_or_init(|| {
             let mut row = AgentRow::of(&self.agent, role, self.component.clone());
             row.matches = (!matches).then_some(false);
             encode(self.kind, at_ms, &row)

@@ -1,4 +1,4 @@
-//! Event ids: positions in the history of the fleet that mean the same on every node.
+//! Event IDs, with which a client resumes the event stream. An ID identifies the same fleet state on every node.
 
 use std::fmt;
 
@@ -7,13 +7,14 @@ use crate::live::index::AgentIndex;
 /// Identifies the state that a client has after it has received a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EventId {
-    /// The lineage of the fleet, which changes with a restore.
+    /// The random ID of the fleet's history. It changes when the fleet is restored from a backup.
     pub(crate) lineage: u128,
     /// The index of the last applied log entry.
     pub(crate) index: u64,
     /// Fleet time, for changes that happen without a log entry.
     pub(crate) time_ms: u64,
-    /// The term of the known leader, or 0 without one. Each node learns of a leader at its own index and time.
+    /// The Raft term of the current leader, or 0 if none is known. It is separate from the other fields, because nodes
+    /// detect a new leader at different log indexes and times.
     pub(crate) term: u64,
 }
 

@@ -1,7 +1,8 @@
 //! Records which objects the log has changed since the last batch of events.
 //!
 //! Events are derived by comparing two states, which hides the intermediate states. A client that was connected to
-//! another node may have seen one of those. The journal shows whether a batch is enough to update such a client.
+//! another node may have seen one of those. The journal is used to decide whether a batch is sufficient to update such
+//! a client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use parking_lot::Mutex;
 use super::Subject;
 use crate::telemetry::live;
 
-/// The maximum number of notes between two batches.
-const NOTES_MAX: usize = 65_536;
+/// The maximum number of changes recorded between two batches.
+const CHANGES_MAX: usize = 65_536;
 
 /// The objects that recent log entries have changed.
 #[derive(Debug, Default)]
@@ -23,42 +24,42 @@ pub struct Journal(Mutex<JournalEntries>);
 #[derive(Debug, Default)]
 struct JournalEntries {
     /// Subjects with their log index, oldest first.
-    touched: Vec<(u64, Subject)>,
-    /// All entries from this index on were noted. `None` until the first entry after a start.
+    changed: Vec<(u64, Subject)>,
+    /// The changes of all log entries from this index on were recorded. `None` until the first entry after a start.
     complete_from: Option<u64>,
 }
 
 impl Journal {
     /// Returns a sink that records effects in this journal and then passes them to `next`.
     pub fn before(self: &Arc<Self>, next: Arc<dyn EffectSink>) -> Arc<dyn EffectSink> {
-        Arc::new(Journaled(Arc::clone(self), next))
+        Arc::new(JournalingSink(Arc::clone(self), next))
     }
 
-    /// Notes the effects of the entry at `index`.
+    /// Records the effects of the entry at `index`.
     pub(crate) fn note(&self, index: u64, effects: &[Effect]) {
-        let mut notes = self.0.lock();
-        notes.complete_from.get_or_insert(index);
-        if notes.touched.len() + effects.len() > NOTES_MAX {
-            notes.complete_from = Some(index + 1);
+        let mut entries = self.0.lock();
+        entries.complete_from.get_or_insert(index);
+        if entries.changed.len() + effects.len() > CHANGES_MAX {
+            entries.complete_from = Some(index + 1);
             return;
         }
-        notes.touched.extend(
+        entries.changed.extend(
             effects
                 .iter()
                 .filter_map(|effect| Some((index, subject(effect)?))),
         );
     }
 
-    /// Removes the notes up to `to`. Returns the first index after `from` at which each object was touched, or `None`
-    /// if notes are missing.
+    /// Removes the changes up to the log index `to`. Returns the first index after `from` at which each object changed,
+    /// or `None` if some changes were not recorded.
     pub(crate) fn take(&self, from: u64, to: u64) -> Option<BTreeMap<Subject, u64>> {
         let (taken, complete_from) = {
-            let mut notes = self.0.lock();
-            let end = notes.touched.partition_point(|(index, _)| *index <= to);
-            let later = notes.touched.split_off(end);
+            let mut entries = self.0.lock();
+            let end = entries.changed.partition_point(|(index, _)| *index <= to);
+            let later = entries.changed.split_off(end);
             (
-                std::mem::replace(&mut notes.touched, later),
-                notes.complete_from,
+                std::mem::replace(&mut entries.changed, later),
+                entries.complete_from,
             )
         };
         let (mut first_indexes, mut changes) = (BTreeMap::new(), 0);
@@ -85,9 +86,9 @@ fn subject(effect: &Effect) -> Option<Subject> {
     }
 }
 
-struct Journaled(Arc<Journal>, Arc<dyn EffectSink>);
+struct JournalingSink(Arc<Journal>, Arc<dyn EffectSink>);
 
-impl EffectSink for Journaled {
+impl EffectSink for JournalingSink {
     fn publish(&self, index: u64, effects: Vec<Effect>) {
         self.0.note(index, &effects);
         self.1.publish(index, effects);

@@ -1,4 +1,4 @@
-//! The event stream: batches of changes, kept in a ring from which every subscriber reads at its own pace.
+//! The event stream: batches of changes, stored in a ring buffer from which every subscriber reads at its own pace.
 //!
 //! A batch is the difference between two states of this node. Subscribers have a position in the ring and no queue, so
 //! a slow subscriber uses no additional memory and does not delay others.
@@ -12,4 +12,4 @@ mod subscription;
 pub(crate) use event::{AgentChange, LiveEvent, LiveKind, Subject, encode};
 pub(crate) use id::EventId;
 pub(crate) use ring::{EventBatch, Ring};
-pub(crate) use subscription::{Interest, Subscription};
+pub(crate) use subscription::{EventSelection, Subscription};

@@ -1,4 +1,4 @@
-//! The recent batches of events.
+//! A ring buffer of recent event batches, from which subscribers read and reconnecting clients resume.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::{EventId, LiveEvent};
 use crate::telemetry::live::{self, ResyncReason};
 
 /// How long a batch is kept, unless the ring is full earlier.
-const KEPT_MS: u64 = 10 * 60 * 1000;
+const RETENTION_MS: u64 = 10 * 60 * 1000;
 
 /// The changes between two states of this node, merged per object.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct EventBatch {
 
 impl EventBatch {
     /// Returns the log index and fleet time at which a client no longer needs this batch.
-    fn skip_from(&self) -> (u64, u64) {
+    fn obsolete_from(&self) -> (u64, u64) {
         (
             self.id.index,
             if self.has_unlogged {
@@ -53,7 +53,7 @@ pub(crate) struct Ring {
     /// The number of the oldest batch.
     first: u64,
     /// The earliest log index and fleet time from which a client can resume.
-    floor: (u64, u64),
+    earliest_resumable: (u64, u64),
     bytes: usize,
 }
 
@@ -62,12 +62,12 @@ impl Ring {
         self.head
     }
 
-    /// Discards all batches and starts at a state. Existing subscribers have to resynchronize.
+    /// Discards all batches and restarts at the state `id`. Existing subscribers have to resynchronize.
     pub(crate) fn reset(&mut self, id: EventId) {
         *self = Self {
             head: Some(id),
             first: self.end() + 1,
-            floor: (id.index, 0),
+            earliest_resumable: (id.index, 0),
             ..Self::default()
         };
     }
@@ -93,15 +93,15 @@ impl Ring {
 
     /// Removes old batches and returns them, so that the caller can free them without a lock.
     ///
-    /// A batch stays until `bytes_max` of newer events follow it. Subscribers therefore have time to read even a batch
-    /// that is larger than the limit.
+    /// Unless it expires, a batch is retained until the newer batches exceed `bytes_max`. Subscribers therefore have
+    /// time to read even a batch that is larger than the limit.
     pub(crate) fn trim(&mut self, wall_ms: u64, bytes_max: usize) -> Vec<Arc<EventBatch>> {
         let mut removed = Vec::new();
         while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
-            self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > KEPT_MS
+            self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > RETENTION_MS
         }) {
-            let (index, time_ms) = batch.skip_from();
-            self.floor = (index, time_ms.max(self.floor.1));
+            let (index, time_ms) = batch.obsolete_from();
+            self.earliest_resumable = (index, time_ms.max(self.earliest_resumable.1));
             self.bytes -= bytes;
             self.first += 1;
             removed.push(batch);
@@ -126,15 +126,15 @@ impl Ring {
             return Err(ResyncReason::Restored);
         }
         let mut batches = self.batches.iter().map(|(batch, _)| batch);
-        let is_hidden = batches.clone().any(|batch| {
+        let is_inside_lossy_batch = batches.clone().any(|batch| {
             batch.hides_changes && batch.from.index < id.index && id.index < batch.id.index
         });
-        if is_hidden || id.index > head.index || precedes(id, self.floor) {
+        if is_inside_lossy_batch || id.index > head.index || precedes(id, self.earliest_resumable) {
             return Err(ResyncReason::Expired);
         }
         let mut skipped = batches
             .clone()
-            .take_while(|batch| !precedes(id, batch.skip_from()))
+            .take_while(|batch| !precedes(id, batch.obsolete_from()))
             .count();
         if id.term != head.term {
             let leader_change = batches.rposition(|batch| batch.from.term != batch.id.term);

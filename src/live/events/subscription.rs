@@ -1,4 +1,4 @@
-//! One subscriber: the events that it wants, and its position in the ring.
+//! A subscription to the event stream: the events that a client requested, and its position in the ring buffer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// The maximum number of events examined for one chunk. The limit lets other tasks run between chunks.
 const CHUNK_EVENTS: usize = 512;
 
-/// The events that a subscriber wants and may see.
+/// The events that a subscriber requested and is allowed to read.
 #[derive(Debug)]
-pub(crate) struct Interest {
+pub(crate) struct EventSelection {
     pub(crate) role: Role,
     pub(crate) kinds: Vec<LiveKind>,
     pub(crate) filter: AgentFilter,
@@ -33,22 +33,22 @@ pub(crate) struct Interest {
 #[derive(Debug)]
 pub(crate) struct Subscription {
     ring: watch::Receiver<Ring>,
-    interest: Interest,
+    interest: EventSelection,
     lineage: u128,
     /// The log index from which the client has resumed, or 0.
     resumed_index: u64,
     /// The number of the next batch.
     batch: u64,
-    /// The next event in that batch.
+    /// The position of the next event within that batch.
     offset: usize,
     /// The latest selected event. It is held back because the last event of a batch must carry the id.
-    held: Option<Arc<str>>,
+    deferred_event: Option<Arc<str>>,
     resync: Option<ResyncReason>,
 }
 
 impl Subscription {
     /// Subscribes to the batches that are published from now on.
-    pub(crate) fn new(ring: watch::Receiver<Ring>, interest: Interest) -> Self {
+    pub(crate) fn new(ring: watch::Receiver<Ring>, interest: EventSelection) -> Self {
         let (batch, head) = {
             let ring = ring.borrow();
             (ring.end(), ring.head().unwrap_or_default())
@@ -61,7 +61,7 @@ impl Subscription {
             resumed_index: 0,
             batch,
             offset: 0,
-            held: None,
+            deferred_event: None,
             resync: None,
         }
     }
@@ -96,7 +96,7 @@ impl Subscription {
             (None, None) => ResyncReason::Restored,
         };
         live::resynced(reason);
-        self.held = None;
+        self.deferred_event = None;
         (self.batch, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
         let text = encode(
             LiveKind::Resync,
@@ -109,8 +109,8 @@ impl Subscription {
     fn read_batch(&mut self, batch: &EventBatch) -> String {
         let mut chunk = String::new();
         let mut delivered = [0; LiveKind::ALL.len()];
-        let held = self.held.take();
-        let mut latest = held.as_ref();
+        let deferred_event = self.deferred_event.take();
+        let mut latest = deferred_event.as_ref();
         for event in batch.events.iter().skip(self.offset).take(CHUNK_EVENTS) {
             self.offset += 1;
             let Some(text) = self.select(batch, event) else {
@@ -125,7 +125,7 @@ impl Subscription {
             }
         }
         if self.offset < batch.events.len() {
-            self.held = latest.cloned();
+            self.deferred_event = latest.cloned();
         } else {
             (self.batch, self.offset) = (self.batch + 1, 0);
             chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
@@ -142,7 +142,7 @@ impl Subscription {
 
     /// Returns the text of an event if this subscriber gets it.
     fn select<'a>(&self, batch: &EventBatch, event: &'a LiveEvent) -> Option<&'a Arc<str>> {
-        let Interest {
+        let EventSelection {
             role,
             kinds,
             filter,
@@ -158,8 +158,8 @@ impl Subscription {
                 redacted,
                 dispatch,
             } => {
-                let is_wanted = dispatch.is_none() || *dispatch == self.interest.dispatch;
-                is_wanted.then_some(if *role > Role::Viewer { text } else { redacted })
+                let is_subscribed = dispatch.is_none() || *dispatch == self.interest.dispatch;
+                is_subscribed.then_some(if *role > Role::Viewer { text } else { redacted })
             }
             Payload::Agent(change) => {
                 if uids

@@ -1,4 +1,4 @@
-//! One agent in the index.
+//! The entry that the agent index stores for each agent.
 
 use std::sync::Arc;
 
@@ -47,7 +47,8 @@ impl IndexedAgent {
             uid: record.uid,
             record: Arc::clone(record),
             name: Arc::clone(&record.description.name),
-            // The duration of a viewer's search must not depend on a secret.
+            // If the description contains a secret, disable the trigram shortcut. Otherwise the duration of a viewer's
+            // search could reveal the secret.
             trigrams: if redacted.description == record.description {
                 Trigrams::of_agent(record)
             } else {
@@ -99,7 +100,8 @@ impl IndexedAgent {
         errors.find(|error| !error.is_empty())
     }
 
-    /// Returns `true` if the agent lost its node, and becomes disconnected unless it returns in time.
+    /// Returns `true` if the agent lost its node and is expected to reconnect. It counts as disconnected if it does not
+    /// do so in time.
     pub(super) fn is_expected(&self) -> bool {
         self.state == AgentState::Stale && self.owner.is_none()
     }

@@ -1,7 +1,8 @@
 //! The index of all agents with their group, state and configuration status.
 //!
-//! Like the fleet, the index is a persistent value: a clone takes constant time, and a query reads one consistent state
-//! without a lock. [`AgentIndex::advance`] recomputes only the agents that a change can affect.
+//! Like the fleet, the index is a persistent (copy-on-write) data structure: a clone takes constant time, and a query
+//! reads one consistent state without a lock. [`AgentIndex::advance`] recomputes only the agents that a change can
+//! affect.
 
 mod entry;
 mod problems;
@@ -39,6 +40,7 @@ pub(crate) struct AgentIndex {
     pub(crate) applied_index: u64,
     /// All deadlines up to this fleet time have taken effect.
     pub(crate) checked_ms: u64,
+    /// This node's ID while it is starting; see [`StateContext::starting`].
     starting: Option<NodeId>,
     agents: Map<InstanceUid, Arc<IndexedAgent>, CHUNK>,
     /// The latest rollout of each group.
@@ -48,7 +50,7 @@ pub(crate) struct AgentIndex {
     by_owner: BTreeMap<NodeId, usize>,
     by_group: Map<Arc<str>, usize, CHUNK>,
     /// The number of agents that lost their node and are expected to reconnect.
-    expected: usize,
+    awaiting_reconnect: usize,
     problems: Problems,
 }
 
@@ -63,7 +65,7 @@ struct GroupChanges {
 
 impl GroupChanges {
     /// Returns `true` if the agent may belong to another group now.
-    fn may_move(&self, agent: &IndexedAgent) -> bool {
+    fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
         agent
             .group
@@ -77,7 +79,7 @@ impl GroupChanges {
             .group
             .as_ref()
             .is_some_and(|name| self.assignments.contains(name))
-            || self.may_move(agent)
+            || self.may_change_group(agent)
     }
 }
 
@@ -86,11 +88,12 @@ impl AgentIndex {
     pub(crate) fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
         self.applied_index >= applied_index
             && self.starting == context.starting
-            && !self.is_due(context)
+            && !self.is_check_due(context)
     }
 
-    fn is_due(&self, context: StateContext) -> bool {
-        self.expected > 0 && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_PERIOD_MS
+    fn is_check_due(&self, context: StateContext) -> bool {
+        self.awaiting_reconnect > 0
+            && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_PERIOD_MS
     }
 
     /// Returns the index of a later state.
@@ -105,14 +108,14 @@ impl AgentIndex {
             ..self.clone()
         };
         let groups = next.compare_groups(&self.fleet);
-        let is_due = self.is_due(context);
-        if is_due || self.expected == 0 {
+        let is_check_due = self.is_check_due(context);
+        if is_check_due || self.awaiting_reconnect == 0 {
             next.checked_ms = context.fleet_ms;
         }
         let nodes_changed =
             self.starting != context.starting || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);
-        if is_due || nodes_changed || !groups.assignments.is_empty() {
+        if is_check_due || nodes_changed || !groups.assignments.is_empty() {
             let affected = self.agents(None).filter(|agent| {
                 groups.affect(agent)
                     || (nodes_changed || agent.is_expected()) && agent.is_outdated(fleet, context)
@@ -127,7 +130,7 @@ impl AgentIndex {
                 let previous = self
                     .agent(uid)
                     .filter(|old| have_same_labels(&old.record, record));
-                let group = match previous.filter(|old| !groups.may_move(old)) {
+                let group = match previous.filter(|old| !groups.may_change_group(old)) {
                     Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
                     None => fleet.group_of(record),
                 };
@@ -178,21 +181,21 @@ impl AgentIndex {
             Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
             None => self.agents.remove_cow(&uid),
         };
-        for (agent, step) in [(old, -1), (new, 1)] {
+        for (agent, delta) in [(old, -1), (new, 1)] {
             let Some(agent) = agent else { continue };
-            let count = |count: &mut usize| *count = count.saturating_add_signed(step);
+            let count = |count: &mut usize| *count = count.saturating_add_signed(delta);
             count(&mut self.by_condition[agent.condition as usize]);
             count(&mut self.by_config[agent.config as usize]);
             if let Some(owner) = agent.owner {
                 count(self.by_owner.entry(owner).or_default());
             }
             if let Some(group) = &agent.group {
-                problems::add(&mut self.by_group, Arc::clone(group), step);
+                problems::add(&mut self.by_group, Arc::clone(group), delta);
             }
             if agent.is_expected() {
-                count(&mut self.expected);
+                count(&mut self.awaiting_reconnect);
             }
-            self.problems.count(&agent, step);
+            self.problems.count(&agent, delta);
         }
     }
 

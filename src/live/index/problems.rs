@@ -1,4 +1,5 @@
-//! Groups agents that have the same problem, and keeps the groups ranked, so that a summary never scans the fleet.
+//! Aggregates agents that have the same problem and maintains a ranking of the problems, so that a summary does not
+//! have to scan all agents.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use immutable_chunkmap::set::Set;
 use super::{AgentIndex, CHUNK, IndexedAgent};
 use crate::live::state::{Condition, ConfigCondition};
 
-/// The maximum number of groups listed for a problem.
+/// The maximum number of agent groups listed for a problem.
 const GROUPS_MAX: usize = 10;
 
-/// A problem of an agent. An agent is counted only for the first one that applies.
+/// A problem of an agent. An agent is counted only for the first kind that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemKind {
     ConfigFailed,
@@ -38,7 +39,7 @@ pub(crate) struct SharedProblem {
     pub(crate) message: Option<Arc<str>>,
     pub(crate) since_ms: u64,
     pub(crate) agents: usize,
-    /// The first groups of these agents, by name.
+    /// The names of the groups to which these agents belong: the first [`GROUPS_MAX`] in sorted order.
     pub(crate) groups: Vec<Arc<str>>,
     /// A filter that matches all of these agents, and possibly others with a similar message.
     pub(crate) filter: String,
@@ -61,23 +62,23 @@ pub(super) struct Problems {
 }
 
 impl Problems {
-    /// Adds an agent if `step` is 1, and removes it if `step` is -1.
-    pub(super) fn count(&mut self, agent: &IndexedAgent, step: isize) {
+    /// Adds an agent if `delta` is 1, and removes it if `delta` is -1.
+    pub(super) fn count(&mut self, agent: &IndexedAgent, delta: isize) {
         let Some((cause, since_ms)) = Cause::of(agent) else {
             return;
         };
         let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
-        let size = add(&mut self.sizes, cause.clone(), step);
+        let size = add(&mut self.sizes, cause.clone(), delta);
         self.ranking
-            .remove_cow(&rank(size.saturating_add_signed(-step)));
+            .remove_cow(&rank(size.saturating_add_signed(-delta)));
         if size > 0 {
             self.ranking.insert_cow(rank(size));
         }
         if let Some(group) = &agent.group {
-            add(&mut self.groups, (cause.clone(), Arc::clone(group)), step);
+            add(&mut self.groups, (cause.clone(), Arc::clone(group)), delta);
         }
         let member = (cause, since_ms, agent.uid);
-        if step > 0 {
+        if delta > 0 {
             self.members.insert_cow(member);
         } else {
             self.members.remove_cow(&member);
@@ -107,9 +108,13 @@ impl Problems {
     }
 }
 
-/// Adds `step` to a count and returns the result. A count that reaches 0 is removed.
-pub(super) fn add<K: Ord + Clone>(counts: &mut Map<K, usize, CHUNK>, key: K, step: isize) -> usize {
-    let count = counts.get(&key).unwrap_or(&0).saturating_add_signed(step);
+/// Adds `delta` to a count and returns the result. A count that reaches 0 is removed.
+pub(super) fn add<K: Ord + Clone>(
+    counts: &mut Map<K, usize, CHUNK>,
+    key: K,
+    delta: isize,
+) -> usize {
+    let count = counts.get(&key).unwrap_or(&0).saturating_add_signed(delta);
     match count {
         0 => counts.remove_cow(&key),
         _ => counts.insert_cow(key, count),

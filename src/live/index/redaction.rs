@@ -8,7 +8,8 @@ use ampora_raft::records::{AgentRecord, Description, Label};
 use super::IndexedAgent;
 use crate::view::redact;
 
-/// The maximum number of cached results. No eviction is needed, because common texts are seen early.
+/// The maximum number of cached results. No eviction is needed, because frequent texts usually enter the cache before
+/// it is full.
 const CACHE_MAX: usize = 4096;
 
 type LabelPair = (Arc<str>, Arc<str>);

@@ -5,8 +5,8 @@ use ampora_raft::records::AgentRecord;
 
 /// The set of three-byte sequences in lower-case texts. Each sequence is hashed to one of 256 bits.
 ///
-/// A typical agent sets a third of the bits, so each trigram that it lacks rules it out with a probability of two
-/// thirds.
+/// A typical agent sets a third of the bits. Each trigram of the search text that the agent lacks therefore excludes
+/// the agent with a probability of two thirds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trigrams([u64; 4]);
 

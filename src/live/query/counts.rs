@@ -19,7 +19,8 @@ pub(super) type Histogram<'a> = HashMap<Cow<'a, str>, usize>;
 
 /// Counts the matching agents, in total and by the values of each column.
 ///
-/// With `facets`, each column is counted without the conditions that concern only this column.
+/// If `facets` is set, the counts for a column ignore the filter conditions that test only that column. They then show
+/// how many agents each alternative value would match.
 pub(crate) fn count(
     index: &AgentIndex,
     mut filter: AgentFilter,

@@ -1,4 +1,4 @@
-//! Filters: selectors with additional keys for the state of agents. See `docs/selectors.md`.
+//! Evaluates filters: label selectors with additional keys that test the state of an agent. See `docs/selectors.md`.
 
 use std::slice;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const TEXTS_MAX: usize = 8;
 /// The number of candidates that are read from the search index of the fleet at a time.
 const CANDIDATES_STEP: usize = 128;
 
-/// A filter, evaluated on what one role may see.
+/// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentFilter {
     /// All of these must hold. Values of `text` are in lower case.
@@ -57,7 +57,7 @@ impl AgentFilter {
             ));
         }
         let mut expr = expr.clone();
-        lower_texts(&mut expr);
+        lowercase_text_values(&mut expr);
         self.push(expr);
         Ok(self)
     }
@@ -119,7 +119,7 @@ impl AgentFilter {
         accepts: impl Fn(&IndexedAgent) -> bool,
     ) -> Vec<Arc<IndexedAgent>> {
         let matches = |agent: &&Arc<IndexedAgent>| self.matches(agent) && accepts(agent);
-        let Some(selector) = self.equalities() else {
+        let Some(selector) = self.equality_selector() else {
             return index
                 .agents(after)
                 .filter(matches)
@@ -145,7 +145,7 @@ impl AgentFilter {
 
     /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the
     /// filter matches.
-    fn equalities(&self) -> Option<Selector> {
+    fn equality_selector(&self) -> Option<Selector> {
         let equalities = self.conditions.iter().filter(|expr| {
             matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
         });
@@ -223,7 +223,8 @@ fn values(test: &Test) -> &[Arc<str>] {
     }
 }
 
-/// Refuses misspelled states: `state!=helthy` would otherwise select the whole fleet for a restart.
+/// Rejects unknown values for `state` and `config`: `state!=helthy` would otherwise select the whole fleet for a
+/// restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     let allowed: Vec<&str> = match Column::reserved(key) {
         Some(Column::State) => {
@@ -245,7 +246,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     ))
 }
 
-fn lower_texts(expr: &mut Expr) {
+fn lowercase_text_values(expr: &mut Expr) {
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if Column::of(&term.key) == Column::Text => match &mut term.test {
@@ -254,7 +255,9 @@ fn lower_texts(expr: &mut Expr) {
             Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),
         },
         Expr::Everyone | Expr::Term(_) => {}
-        Expr::Not(child) => lower_texts(child),
-        Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(lower_texts),
+        Expr::Not(child) => lowercase_text_values(child),
+        Expr::And(children) | Expr::Or(children) => {
+            children.iter_mut().for_each(lowercase_text_values)
+        }
     }
 }

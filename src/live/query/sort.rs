@@ -1,4 +1,4 @@
-//! Sorted pages of agents. A page is selected in one pass with a page-sized heap; no sorted list is kept.
+//! Sorts agents for pagination. A page is selected in one pass with a page-sized heap; no sorted list is kept.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ impl SortKey {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
 
-    /// Returns bytes that compare like the key. The encoding must not change, because the pages of regions are
-    /// merged by it.
+    /// Returns bytes that compare like the key. The encoding must not change, because pages from different regions
+    /// (other clusters) are merged by comparing these bytes.
     pub(crate) fn to_ordered_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 * self.value.len() + 18);
-        // Two zeros end the value, and sort before an escaped zero within it.
+        // A zero byte in the value is escaped as `0, 1`. The terminator `0, 0` sorts before that sequence.
         for &byte in &self.value {
             bytes.push(byte);
             bytes.extend((byte == 0).then_some(1));
@@ -89,7 +89,7 @@ impl Order {
         key
     }
 
-    /// Returns the first `limit` of `agents` after `after`.
+    /// Returns the first `limit` agents, in this order, whose sort key is greater than `after`.
     pub(crate) fn first<'a>(
         &self,
         index: &AgentIndex,
@@ -134,7 +134,8 @@ impl Order {
         }
         bytes.truncate(1 + VALUE_BYTES_MAX);
         if self.is_descending {
-            // The terminator puts a value after the longer values that begin with it.
+            // Inverting the bytes reverses the order. The inverted terminator is 0xff, so a value sorts after the
+            // longer values that it is a prefix of.
             bytes.push(0);
             bytes[1..].iter_mut().for_each(|byte| *byte = !*byte);
         }

@@ -36,7 +36,7 @@ const BUILT_IN: [&str; 7] = [
 /// Keys that identify an agent, however small the fleet is.
 const IDENTIFYING: [&str; 3] = ["name", "host.name", "service.instance.id"];
 
-/// A way to continue a filter.
+/// A suggested completion of a filter.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum Suggestion {
@@ -67,13 +67,13 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
         for value in values.filter(|value| contains_ignoring_case(value, &part)) {
             *histogram.entry(value).or_default() += 1;
         }
-        return best_values(&[(key.to_owned(), histogram)], "");
+        return most_frequent_values(&[(key.to_owned(), histogram)], "");
     }
     let part = text.trim().to_lowercase();
     let mut keys = histograms(agents, filter.role);
     keys.retain(|(key, values)| {
-        let is_named = !part.is_empty() && contains_ignoring_case(key, &part);
-        !values.is_empty() && (is_named || !is_identifying(key, values))
+        let matches_input = !part.is_empty() && contains_ignoring_case(key, &part);
+        !values.is_empty() && (matches_input || !is_identifying(key, values))
     });
     let matching = keys
         .iter()
@@ -85,7 +85,7 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
     matching.sort_by_key(|(_, values)| *values == 1);
     // Keys that reached `VALUES_MAX` have incomplete counts, so their values are not suggested.
     keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
-    let mut items = best_values(&keys, &part);
+    let mut items = most_frequent_values(&keys, &part);
     items.extend(
         matching
             .into_iter()
@@ -151,7 +151,7 @@ fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
     clippy::disallowed_methods,
     reason = "the values are sorted afterwards"
 )]
-fn best_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Suggestion> {
+fn most_frequent_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Suggestion> {
     let mut found = Vec::new();
     for (key, histogram) in keys {
         let values = histogram

@@ -10,9 +10,10 @@ struct WatchedFiles {
 
 impl WatchedFiles {
     fn start(tls_dir: TlsDir) -> Self {
-        let certificates = Certificates::load("opamp", &tls_dir.tls()).expect("a good pair");
+        let certificates =
+            Certificates::load("opamp", &tls_dir.tls()).expect("the certificate should load");
         Self {
-            certificates: certificates.expect("TLS is configured"),
+            certificates: certificates.expect("TLS should be configured"),
             tls_dir,
         }
     }
@@ -33,9 +34,9 @@ fn a_new_pair_is_loaded_once_it_is_stable() {
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
     let next = authority.sign("a.example");
     watched.tls_dir.write("cert.pem", &next.certificate);
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     watched.tls_dir.write("key.pem", &next.key);
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
 }
@@ -50,14 +51,14 @@ fn sighup_reloads_immediately() {
 }
 
 #[test]
-fn a_bad_pair_is_refused_once_and_the_old_one_stays() {
+fn an_invalid_key_pair_is_reported_once_and_the_old_one_stays_in_use() {
     let authority = TestCa::new();
     let old = authority.sign("a.example");
     let watched = WatchedFiles::start(TlsDir::new(&old));
     watched
         .tls_dir
         .write("cert.pem", authority.sign("a.example").certificate);
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
     assert_eq!(
         watched.reload(false),
@@ -80,11 +81,11 @@ fn a_missing_file_is_reported_once_and_loaded_when_it_returns() {
     let authority = TestCa::new();
     let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
     std::fs::remove_file(watched.tls_dir.path("key.pem")).unwrap();
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
     watched.tls_dir.put(&authority.sign("a.example"));
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
 
@@ -111,7 +112,7 @@ fn a_changed_symlink_is_detected() {
         watched.tls_dir.path("..data"),
     )
     .unwrap();
-    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
 
@@ -132,8 +133,9 @@ fn client_cas_are_reloaded() {
 #[test]
 fn expiry_is_logged_daily_from_two_weeks_ahead_and_at_expiry() {
     let watched = WatchedFiles::start(TlsDir::new(&TestCa::new().sign("a.example")));
-    let end_s = watched.certificates.dates.lock().validity.until_s;
+    let end_s = watched.certificates.validity_state.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));
+    // The hours are relative to the expiry. Warnings begin 336 hours (two weeks) before it.
     for (hours, logged) in [
         (-337, None),
         (-336, soon),

@@ -64,7 +64,7 @@ impl ConnectionSlots {
     }
 
     /// Returns the number of slots in use.
-    pub fn taken(&self) -> usize {
+    pub fn in_use(&self) -> usize {
         self.state.lock().in_use
     }
 
@@ -144,38 +144,38 @@ mod tests {
     #[test]
     fn the_longest_idle_connection_is_evicted() {
         let slots = ConnectionSlots::new("test", 3);
-        let [a, b, c] = [(); 3].map(|()| slots.take().expect("a slot"));
+        let [a, b, c] = [(); 3].map(|()| slots.take().expect("a slot should be available"));
         a.begin_request();
-        let d = slots.take().expect("a slot");
+        let d = slots.take().expect("a slot should be available");
         assert_eq!(evictions(&[&a, &b, &c, &d]), [false, true, false, false]);
         a.end_request();
         c.begin_request();
-        let e = slots.take().expect("a slot");
+        let e = slots.take().expect("a slot should be available");
         assert_eq!(evictions(&[&a, &c, &d, &e]), [false, false, true, false]);
-        assert_eq!(slots.taken(), 3);
+        assert_eq!(slots.in_use(), 3);
         drop((a, b, c, d, e));
-        assert_eq!(slots.taken(), 0);
+        assert_eq!(slots.in_use(), 0);
         assert!(slots.state.lock().idle.is_empty());
     }
 
     #[test]
     fn a_busy_connection_is_never_evicted() {
         let slots = ConnectionSlots::new("test", 2);
-        let all = [(); 2].map(|()| slots.take().expect("a slot"));
-        all.iter().for_each(ConnectionSlot::begin_request);
+        let connections = [(); 2].map(|()| slots.take().expect("a slot should be available"));
+        connections.iter().for_each(ConnectionSlot::begin_request);
         assert!(slots.take().is_none());
-        all[0].end_request();
-        assert!(slots.take().is_some() && all[0].eviction.is_cancelled());
-        // The evicted task has not noticed yet.
-        all[0].begin_request();
-        all[0].end_request();
+        connections[0].end_request();
+        assert!(slots.take().is_some() && connections[0].eviction.is_cancelled());
+        // The evicted connection serves another request before it is closed. It must not become idle again.
+        connections[0].begin_request();
+        connections[0].end_request();
         assert_eq!(slots.state.lock().idle.len(), 0);
     }
 
     #[test]
     fn a_connection_is_idle_after_its_last_request_ends() {
         let slots = ConnectionSlots::new("test", 1);
-        let slot = slots.take().expect("a slot");
+        let slot = slots.take().expect("a slot should be available");
         slot.begin_request();
         slot.begin_request();
         slot.end_request();

@@ -17,8 +17,8 @@ pub struct WriteTimeout<S> {
     stream: S,
     listener: &'static str,
     limit: Duration,
-    /// Runs while a write is blocked.
-    stalled: Option<Pin<Box<Sleep>>>,
+    /// The timer that runs while a write is blocked.
+    stall_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> WriteTimeout<S> {
@@ -29,7 +29,7 @@ impl<S> WriteTimeout<S> {
             stream,
             listener,
             limit,
-            stalled: None,
+            stall_timer: None,
         }
     }
 
@@ -39,14 +39,14 @@ impl<S> WriteTimeout<S> {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            self.stalled = None;
+            self.stall_timer = None;
             return written;
         }
         let limit = self.limit;
-        let stalled = self
-            .stalled
+        let stall_timer = self
+            .stall_timer
             .get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
-        if stalled.as_mut().poll(cx).is_pending() {
+        if stall_timer.as_mut().poll(cx).is_pending() {
             return Poll::Pending;
         }
         count_cut(self.listener, CutReason::Unread);
@@ -106,25 +106,27 @@ mod tests {
     async fn a_peer_that_reads_slowly_is_served() {
         let (mut peer, stream) = tokio::io::duplex(10);
         let mut stream = WriteTimeout::new(stream, Duration::from_secs(60), "test");
-        let slow = async {
+        let slow_reader = async {
             for _ in 0..10 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
-                peer.read_exact(&mut [0; 10]).await.expect("bytes");
+                peer.read_exact(&mut [0; 10])
+                    .await
+                    .expect("the read should succeed");
             }
         };
-        let (written, ()) = tokio::join!(stream.write_all(&[7; 100]), slow);
-        written.expect("the peer reads");
-        assert!(stream.stalled.is_none());
+        let (written, ()) = tokio::join!(stream.write_all(&[7; 100]), slow_reader);
+        written.expect("the write should succeed");
+        assert!(stream.stall_timer.is_none());
     }
 
     #[tokio::test]
     async fn a_write_times_out_if_the_peer_stops_reading() {
         let (_peer, stream) = tokio::io::duplex(10);
         let mut stream = WriteTimeout::new(stream, Duration::from_millis(10), "test");
-        let failed = stream
+        let error = stream
             .write_all(&[7; 100])
             .await
-            .expect_err("the peer does not read");
-        assert_eq!(failed.kind(), io::ErrorKind::TimedOut);
+            .expect_err("the write should time out");
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -4,14 +4,15 @@ use super::*;
 use crate::net::testing::{TestCa, TlsDir};
 
 fn load(tls: &TlsSection) -> Result<Validity, TlsError> {
-    let files = TlsFiles::of("opamp", tls).expect("TLS is configured");
+    let files = TlsFiles::of("opamp", tls).expect("TLS should be configured");
     let (settings, validity) = files.settings(&files.read()?)?;
     assert_eq!(settings.alpn_protocols, [&b"h2"[..], b"http/1.1"]);
     Ok(validity)
 }
 
+/// Returns the message with which loading fails, with the temporary directory replaced by `D`.
 fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
-    let error = load(tls).expect_err("it cannot be used").to_string();
+    let error = load(tls).expect_err("loading should fail").to_string();
     error.replace(&tls_dir.dir().display().to_string(), "D")
 }
 
@@ -19,14 +20,14 @@ fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
 fn a_pair_loads_with_and_without_client_cas() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
-    let validity = load(&tls_dir.tls()).expect("a good pair");
+    let validity = load(&tls_dir.tls()).expect("the key pair should load");
     assert!(validity.from_s < validity.until_s);
     tls_dir.write("ca.pem", authority.pem.repeat(3));
     let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
         ..tls_dir.tls()
     };
-    load(&tls).expect("a good pair with authorities");
+    load(&tls).expect("the key pair and the client CAs should load");
     assert!(TlsFiles::of("opamp", &TlsSection::default()).is_none());
 }
 
@@ -45,24 +46,24 @@ fn errors_name_the_configuration_key_and_the_file() {
     tls_dir.write("key.pem", "not a key");
     let no_key = "`opamp.tls.key_file` (D/key.pem) holds no private key in PEM that can be read without a password";
     assert_eq!(load_error(&tls_dir, &tls), no_key);
-    let locked = pair.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
-    tls_dir.write("key.pem", locked);
+    let encrypted = pair.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+    tls_dir.write("key.pem", encrypted);
     assert_eq!(load_error(&tls_dir, &tls), no_key);
     tls_dir.write("key.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n");
     let broken = load_error(&tls_dir, &tls);
     assert_eq!(broken, "`opamp.tls.key_file` (D/key.pem) is not PEM");
     tls_dir.write("key.pem", &pair.key);
     tls_dir.write("cert.pem", &pair.key);
-    let none = "`opamp.tls.cert_file` (D/cert.pem) holds no certificate in PEM";
-    assert_eq!(load_error(&tls_dir, &tls), none);
+    let no_certificate = "`opamp.tls.cert_file` (D/cert.pem) holds no certificate in PEM";
+    assert_eq!(load_error(&tls_dir, &tls), no_certificate);
     tls_dir.write("cert.pem", "");
-    assert_eq!(load_error(&tls_dir, &tls), none);
+    assert_eq!(load_error(&tls_dir, &tls), no_certificate);
     tls_dir.write(
         "cert.pem",
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
     );
-    let not_one = load_error(&tls_dir, &tls);
-    assert!(not_one.ends_with("contains an invalid certificate"));
+    let invalid_certificate = load_error(&tls_dir, &tls);
+    assert!(invalid_certificate.ends_with("contains an invalid certificate"));
     tls_dir.write("cert.pem", pair.certificate.repeat(CERTIFICATES_MAX + 1));
     assert!(load_error(&tls_dir, &tls).ends_with("holds more than 1000 certificates"));
     tls_dir.write("cert.pem", vec![b'x'; 1024 * 1024 + 1]);

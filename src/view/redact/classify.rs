@@ -1,7 +1,7 @@
 //! Classifies setting names as sensitive, and values as harmless.
 
 /// Substrings of a normalized name that make all nested values secret.
-const DEEP: [&str; 22] = [
+const DEEP_SUBSTRINGS: [&str; 22] = [
     "accesskey",
     "apikey",
     "authorization",
@@ -27,7 +27,7 @@ const DEEP: [&str; 22] = [
 ];
 
 /// Final words of a name that make a string or a list of strings secret.
-const SHALLOW: [&str; 21] = [
+const SHALLOW_LAST_WORDS: [&str; 21] = [
     "auth",
     "authkey",
     "communities",
@@ -52,7 +52,7 @@ const SHALLOW: [&str; 21] = [
 ];
 
 /// Ordinary words that end in `pass`.
-const HARMLESS_PASS: [&str; 6] = [
+const HARMLESS_PASS_WORDS: [&str; 6] = [
     "bypass",
     "compass",
     "fieldpass",
@@ -84,7 +84,7 @@ const HARMLESS_KEYS: [&str; 13] = [
 ];
 
 /// Suffixes of settings that hold the location of a secret rather than the secret.
-const HARMLESS_ENDS: [&str; 6] = ["file", "filename", "path", "url", "uri", "endpoint"];
+const LOCATION_SUFFIXES: [&str; 6] = ["file", "filename", "path", "url", "uri", "endpoint"];
 
 /// Collector component types with sensitive-looking names. Their settings are checked individually.
 const COMPONENTS: [&str; 3] = ["apikeyauth", "bearertokenauth", "webhookevent"];
@@ -138,8 +138,10 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if COMPONENTS.contains(&kind) {
         return Sensitivity::None;
     }
-    let is_location = HARMLESS_ENDS.iter().any(|end| normalized.ends_with(end));
-    if !is_location && DEEP.iter().any(|part| normalized.contains(part)) {
+    let is_location = LOCATION_SUFFIXES
+        .iter()
+        .any(|end| normalized.ends_with(end));
+    if !is_location && DEEP_SUBSTRINGS.iter().any(|part| normalized.contains(part)) {
         return Sensitivity::Deep;
     }
     // The URL of a webhook is itself a credential.
@@ -168,8 +170,10 @@ fn has_sensitive_ending(name: &str) -> bool {
     let normalized = normalize(stem);
     let is_password = normalized.ends_with("pw")
         || normalized.ends_with("pass")
-            && !HARMLESS_PASS.iter().any(|word| normalized.ends_with(word));
-    is_password || ends_with_key(&normalized) || SHALLOW.contains(&&*last_word(stem))
+            && !HARMLESS_PASS_WORDS
+                .iter()
+                .any(|word| normalized.ends_with(word));
+    is_password || ends_with_key(&normalized) || SHALLOW_LAST_WORDS.contains(&&*last_word(stem))
 }
 
 /// Returns whether a key holds the value of its parent, as `inline` does in `key: {inline: …}`.
@@ -194,7 +198,7 @@ fn last_word(name: &str) -> String {
             if *found_start {
                 return None;
             }
-            // `dbPass` has two words, `PASS` one
+            // A capital letter starts a word only if lower case follows: `dbPass` has two words, but `PASS` has one.
             *found_start = letter.is_uppercase() && end[at..].chars().any(char::is_lowercase);
             Some(at)
         })
@@ -221,7 +225,8 @@ pub(super) fn is_flag(argument: &str) -> bool {
             && sensitivity(argument) != Sensitivity::None
 }
 
-/// Returns whether a map with the key `sibling` uses its `key` entry to name an attribute, label or header.
+/// Returns whether `sibling`, a key next to `key` in a map, indicates that the value of `key` is the name of an
+/// attribute, label or header rather than a secret.
 pub(super) fn names_attribute(sibling: &str) -> bool {
     const SIBLINGS: [&str; 14] = [
         "action",
@@ -245,7 +250,8 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
 /// The placeholder without its closing bracket, which some patterns strip.
 pub(super) const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 
-/// Returns whether a value is empty, a boolean, only references, or already redacted.
+/// Returns whether a value is empty, is a boolean, consists only of references such as `${env:NAME}`, or is already
+/// redacted.
 pub(super) fn is_harmless(value: &str) -> bool {
     let value = value.trim();
     matches!(

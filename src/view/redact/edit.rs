@@ -23,19 +23,19 @@ pub(super) struct Edit {
     pub(super) form: EditKind,
 }
 
-/// Assigns a number to each distinct secret, so that texts can be compared without revealing it.
+/// Assigns a number to each distinct secret, so that texts can be compared without revealing the secrets.
 #[derive(Debug, Default)]
 pub struct SecretMarkers(BTreeMap<String, usize>);
 
 /// The delimiters of a secret's number: private-use characters, which are rare in real text.
-const MARK: (char, char) = ('\u{e0f0}', '\u{e0f1}');
+const MARKER_DELIMITERS: (char, char) = ('\u{e0f0}', '\u{e0f1}');
 
 impl SecretMarkers {
-    fn of(&mut self, secret: &str) -> String {
+    fn marker_for(&mut self, secret: &str) -> String {
         let next = self.0.len();
-        let bare = secret.trim_matches(['"', '\'']).to_owned();
-        let number = *self.0.entry(bare).or_insert(next);
-        format!("{}{number}{}", MARK.0, MARK.1)
+        let unquoted = secret.trim_matches(['"', '\'']).to_owned();
+        let number = *self.0.entry(unquoted).or_insert(next);
+        format!("{}{number}{}", MARKER_DELIMITERS.0, MARKER_DELIMITERS.1)
     }
 }
 
@@ -43,8 +43,8 @@ impl SecretMarkers {
 pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
     let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, after)) = rest.split_once(MARK.0) {
-        let (number, after) = after.split_once(MARK.1).unwrap_or((after, ""));
+    while let Some((before, after)) = rest.split_once(MARKER_DELIMITERS.0) {
+        let (number, after) = after.split_once(MARKER_DELIMITERS.1).unwrap_or((after, ""));
         redacted.push_str(before);
         redacted.push_str(REPLACEMENT);
         redacted.push_str(note(number));
@@ -56,15 +56,18 @@ pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
 
 /// Returns the numbers of the secrets in a marked text.
 pub fn numbers(text: &str) -> impl Iterator<Item = &str> {
-    let after = text.split(MARK.0).skip(1);
-    after.filter_map(|part| part.split_once(MARK.1).map(|(number, _)| number))
+    let after = text.split(MARKER_DELIMITERS.0).skip(1);
+    after.filter_map(|part| {
+        part.split_once(MARKER_DELIMITERS.1)
+            .map(|(number, _)| number)
+    })
 }
 
 /// Applies edits, which may overlap and be in any order.
 pub(super) fn apply<'a>(
     text: &'a str,
     mut edits: Vec<Edit>,
-    mut marks: Option<&mut SecretMarkers>,
+    mut markers: Option<&mut SecretMarkers>,
 ) -> Cow<'a, str> {
     edits.retain(|edit| !edit.span.is_empty() && !is_placeholder(text, &edit.span));
     if edits.is_empty() {
@@ -73,10 +76,10 @@ pub(super) fn apply<'a>(
     edits.sort_unstable_by_key(|edit| (edit.span.start, edit.span.end));
     let mut redacted = String::with_capacity(text.len());
     let mut at = 0;
-    for Edit { span, form } in merged(edits) {
+    for Edit { span, form } in merge_overlapping(edits) {
         redacted.push_str(&text[at..span.start]);
-        let secret = match &mut marks {
-            Some(marks) => Cow::Owned(marks.of(&text[span.clone()])),
+        let secret = match &mut markers {
+            Some(markers) => Cow::Owned(markers.marker_for(&text[span.clone()])),
             None => Cow::Borrowed(REPLACEMENT),
         };
         match form {
@@ -101,7 +104,7 @@ fn is_placeholder(text: &str, span: &Span) -> bool {
 }
 
 /// Merges overlapping edits in a sorted list.
-fn merged(edits: Vec<Edit>) -> Vec<Edit> {
+fn merge_overlapping(edits: Vec<Edit>) -> Vec<Edit> {
     let mut joined: Vec<Edit> = Vec::with_capacity(edits.len());
     for edit in edits {
         match joined.last_mut() {

@@ -40,18 +40,18 @@ const PREFIXES: [(&str, usize); 32] = [
 ];
 
 /// The prefix of Slack tokens such as `xoxb-`, whose fourth character varies.
-const SLACK: &str = "xox";
+const SLACK_PREFIX: &str = "xox";
 
-/// Finds tokens, webhook URLs and credentials in a region of a text.
+/// Finds tokens, webhook URLs and credentials in the byte range `region` of a text.
 pub(super) fn anywhere(text: &str, region: &Span, out: &mut Vec<Span>) {
-    tokens(text, region, out);
+    find_tokens(text, region, out);
     for word in words(text, region) {
-        webhook(text, &word, out);
-        bare_credentials(text, &word, out);
+        find_webhook_path(text, &word, out);
+        find_dsn_password(text, &word, out);
     }
 }
 
-fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
     let is_token_byte =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
@@ -69,7 +69,8 @@ fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
         let has_prefix = |(prefix, suffix_min): &(&str, usize)| {
             word.starts_with(prefix) && word.len() >= prefix.len() + suffix_min
         };
-        let is_slack = word.starts_with(SLACK) && word.len() > 12 && word.as_bytes()[4] == b'-';
+        let is_slack =
+            word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
         if is_slack || PREFIXES.iter().any(has_prefix) {
             out.push(at..at + len);
         }
@@ -92,7 +93,7 @@ fn words<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'
 }
 
 /// Finds the path of a webhook URL, which is all that a client needs to post to it.
-fn webhook(text: &str, word: &Span, out: &mut Vec<Span>) {
+fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
     let address = &text[word.clone()];
     let Some(scheme) = address.find("://") else {
         return;
@@ -116,7 +117,7 @@ fn webhook(text: &str, word: &Span, out: &mut Vec<Span>) {
 }
 
 /// Finds the password in a Go data source name such as `user:password@tcp(host)`.
-fn bare_credentials(text: &str, word: &Span, out: &mut Vec<Span>) {
+fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
     let whole = &text[word.clone()];
     let (Some(colon), Some(at)) = (whole.find(':'), whole.rfind('@')) else {
         return;

@@ -5,8 +5,8 @@
 //! HTTP credentials, passwords in URLs, private keys, well-known token formats and `key=value`. A
 //! body that cannot be parsed is redacted line by line.
 //!
-//! Doubtful values are redacted, because an operator can request the raw text but a leak cannot be
-//! undone. A YAML document keeps its structure. References such as `${env:TOKEN}` are preserved.
+//! When in doubt, a value is redacted, because an operator can request the raw text but a leak cannot be undone. A YAML
+//! document keeps its structure. References such as `${env:TOKEN}` are preserved.
 
 mod classify;
 mod edit;
@@ -38,17 +38,17 @@ type Span = Range<usize>;
 #[must_use]
 pub fn body(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
-    edit::apply(&text, edits(&text), None).into_owned()
+    edit::apply(&text, find_edits(&text), None).into_owned()
 }
 
 /// Replaces secrets with markers that are equal for equal secrets. [`unmarked`] converts the result
 /// for display.
 #[must_use]
 pub fn marked(text: &str, marks: &mut SecretMarkers) -> String {
-    edit::apply(text, edits(text), Some(marks)).into_owned()
+    edit::apply(text, find_edits(text), Some(marks)).into_owned()
 }
 
-fn edits(text: &str) -> Vec<Edit> {
+fn find_edits(text: &str) -> Vec<Edit> {
     if let Some(secrets) = yaml::read(text) {
         return secrets.edits;
     }
@@ -56,7 +56,7 @@ fn edits(text: &str) -> Vec<Edit> {
     patterns::lines(text, &mut spans);
     patterns::anywhere(text, 0..text.len(), &mut spans);
     let edit = |span: Span| Edit {
-        form: if is_value(text, &span) {
+        form: if is_entire_value(text, &span) {
             EditKind::Scalar
         } else {
             EditKind::Part
@@ -67,7 +67,7 @@ fn edits(text: &str) -> Vec<Edit> {
 }
 
 /// Returns whether a span is the entire value after a key or a list dash.
-fn is_value(text: &str, span: &Span) -> bool {
+fn is_entire_value(text: &str, span: &Span) -> bool {
     let before = text[..span.start].trim_end_matches([' ', '\t']);
     let is_item = before.strip_suffix('-').is_some_and(|indent| {
         let above = indent.trim_end_matches([' ', '\t']);
@@ -161,7 +161,7 @@ pub fn is_sensitive_selector(selector: &str) -> bool {
     words.any(|word| classify::sensitivity(word) != Sensitivity::None)
 }
 
-/// Redacts a selector for viewers.
+/// Redacts a label selector for users with the viewer role.
 #[must_use]
 pub fn selector(original: &Arc<str>) -> Arc<str> {
     if is_sensitive_selector(original) {
@@ -175,10 +175,10 @@ pub fn selector(original: &Arc<str>) -> Arc<str> {
 /// A sensitive key affects nested objects only within `attributes` and `metadata`. Elsewhere in
 /// health trees and component lists, keys are component names such as `googlesecretmanager`.
 pub fn json(value: &mut Value) {
-    json_value(value, false);
+    redact_json_value(value, false);
 }
 
-fn json_value(value: &mut Value, is_attribute: bool) {
+fn redact_json_value(value: &mut Value, is_attribute: bool) {
     match value {
         Value::String(string) => {
             if let Cow::Owned(redacted) = text(string) {
@@ -192,16 +192,16 @@ fn json_value(value: &mut Value, is_attribute: bool) {
                 if std::mem::replace(&mut follows_flag, is_flag) {
                     *item = REPLACEMENT.into();
                 } else {
-                    json_value(item, is_attribute);
+                    redact_json_value(item, is_attribute);
                 }
             }
         }
-        Value::Object(fields) => json_object(fields, is_attribute),
+        Value::Object(fields) => redact_json_object(fields, is_attribute),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
+fn redact_json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
     let mut renamed = Vec::new();
     for (name, value) in fields.iter_mut() {
         if let Cow::Owned(redacted) = text(name) {
@@ -221,7 +221,7 @@ fn json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
         } else if is_secret && is_replaceable {
             *value = REPLACEMENT.into();
         } else {
-            json_value(
+            redact_json_value(
                 value,
                 is_attribute || matches!(name.as_str(), "attributes" | "metadata"),
             );

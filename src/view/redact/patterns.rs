@@ -5,7 +5,7 @@ use super::classify::Sensitivity;
 use super::{Span, classify, formats, syntaxes};
 
 /// Words that follow `Bearer` and `Basic` in prose.
-const PROSE: [&str; 8] = [
+const PROSE_WORDS: [&str; 8] = [
     "auth",
     "authentication",
     "authorization",
@@ -18,15 +18,15 @@ const PROSE: [&str; 8] = [
 
 /// Finds secrets that are recognizable without context.
 pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
-    credentials(text, &region, out);
-    url_credentials(text, &region, out);
-    private_keys(text, &region, out);
+    find_http_credentials(text, &region, out);
+    find_url_credentials(text, &region, out);
+    find_private_keys(text, &region, out);
     formats::anywhere(text, &region, out);
     syntaxes::find(text, &region, out);
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
-fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_http_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
     for scheme in ["bearer", "basic"] {
         let mut at = region.start;
@@ -48,7 +48,9 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
             let word = value
                 .trim_end_matches(['.', ':', ';', '}'])
                 .to_ascii_lowercase();
-            if !classify::is_harmless(value) && !PROSE.contains(&&*word) && !value.starts_with('#')
+            if !classify::is_harmless(value)
+                && !PROSE_WORDS.contains(&&*word)
+                && !value.starts_with('#')
             {
                 out.push(start..stop);
             }
@@ -63,11 +65,11 @@ fn prefix_len(text: &str, predicate: impl Fn(char) -> bool) -> usize {
 }
 
 /// Finds credentials in URLs such as `scheme://user:password@host`.
-fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     let mut from = region.start;
     while let Some(offset) = text[from..region.end].find("://") {
         let start = from + offset + 3;
-        let end = start + user_info_and_host(&text[start..region.end]);
+        let end = start + user_info_and_host_len(&text[start..region.end]);
         if let Some(at) = text[start..end].rfind('@') {
             let user_info = &text[start..start + at];
             if let Some(colon) = colon_outside_references(user_info) {
@@ -75,7 +77,7 @@ fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
                 if !classify::is_harmless(&text[password.clone()]) {
                     out.push(password);
                 }
-            } else if !is_user(&text[..from + offset], user_info) {
+            } else if !is_user_name(&text[..from + offset], user_info) {
                 // Some services expect a token in place of the user name.
                 out.push(start..start + at);
             }
@@ -85,15 +87,15 @@ fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
 }
 
 /// Returns whether URL user information without a password is a user name rather than a token.
-fn is_user(before: &str, user_info: &str) -> bool {
+fn is_user_name(before: &str, user_info: &str) -> bool {
     let is_shell = before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
     is_shell || classify::is_harmless(user_info)
 }
 
 /// Returns the length of the URL authority, or of the whole word if the password contains an
 /// unescaped slash.
-fn user_info_and_host(text: &str) -> usize {
-    let end = authority(text);
+fn user_info_and_host_len(text: &str) -> usize {
+    let end = authority_len(text);
     let candidate = &text[..end];
     let port = candidate.rsplit_once(':').map(|(_, port)| port);
     let is_host = candidate.starts_with('[')
@@ -114,7 +116,7 @@ fn user_info_and_host(text: &str) -> usize {
 }
 
 /// Returns the length of the URL authority, ignoring delimiters inside references.
-fn authority(text: &str) -> usize {
+fn authority_len(text: &str) -> usize {
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
@@ -149,7 +151,7 @@ fn colon_outside_references(text: &str) -> Option<usize> {
 }
 
 /// Finds PEM private keys. An unterminated block extends to the end of the region.
-fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
     const BEGIN: &str = "-----BEGIN ";
     let mut from = region.start;
     while let Some(offset) = text[from..region.end].find(BEGIN) {
@@ -284,7 +286,7 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
     pairs(text, 0..text.len(), out);
     let mut block: Option<IndentedBlock> = None;
     let mut at = 0;
-    name_value_pairs(text, out);
+    find_name_value_pairs(text, out);
     for line in text.split_inclusive('\n') {
         let content = line.trim_end();
         let start = at;
@@ -297,7 +299,7 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         let indent = content.len() - indented.len();
         let body_at = start + content.len() - body.len();
         if let Some(block) = block.filter(|block| block.contains_line(indent, indented)) {
-            block.hide(body, body_at, out);
+            block.redact_line(body, body_at, out);
             continue;
         }
         let key = body.split([':', '=']).next().unwrap_or_default();
@@ -313,16 +315,16 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
                 indent,
                 is_headers: true,
             };
-            value.hide(body, body_at, out);
+            value.redact_line(body, body_at, out);
         }
     }
 }
 
 /// Maximum distance in lines between `name: API_TOKEN` and its `value: …`.
-const PAIR_LINES: usize = 2;
+const PAIR_DISTANCE_MAX: usize = 2;
 
 /// Finds the values of pairs such as `name: API_TOKEN`, `value: …`, in either order.
-fn name_value_pairs(text: &str, out: &mut Vec<Span>) {
+fn find_name_value_pairs(text: &str, out: &mut Vec<Span>) {
     let mut lines: Vec<(&str, Span)> = Vec::new();
     let mut at = 0;
     for line in text.split_inclusive('\n') {
@@ -339,7 +341,8 @@ fn name_value_pairs(text: &str, out: &mut Vec<Span>) {
         {
             continue;
         }
-        let near = row.saturating_sub(PAIR_LINES)..lines.len().min(row + PAIR_LINES + 1);
+        let near =
+            row.saturating_sub(PAIR_DISTANCE_MAX)..lines.len().min(row + PAIR_DISTANCE_MAX + 1);
         let values = lines[near].iter().filter(|(key, _)| *key == "value");
         out.extend(values.map(|(_, span)| span.clone()));
     }
@@ -358,7 +361,7 @@ impl IndentedBlock {
     }
 
     /// Redacts the value of a header, or else the whole line, since a secret can resemble a key.
-    fn hide(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
+    fn redact_line(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
         let value = value_of(body);
         if classify::is_harmless(&body[value.clone()]) {
             return;

@@ -1,4 +1,5 @@
-//! Finds secrets in the syntaxes of other programs: connection strings, URLs, shell commands and OTTL.
+//! Finds secrets in the syntaxes of other programs: connection strings, URLs, shell commands and OTTL (the
+//! OpenTelemetry Transformation Language).
 
 use std::sync::LazyLock;
 
@@ -7,7 +8,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use super::Span;
 use super::classify::{self, Sensitivity};
 
-/// Patterns that capture a `secret`. If one also captures a `name`, that name must be sensitive.
+/// Patterns that capture a `secret`. If a pattern also captures a `name`, that name must be sensitive.
 const PATTERNS: [&str; 11] = [
     // Oracle: `user/password@host:1521/service`.
     r#"(?:^|[\s:="'])\w+/(?<secret>[^\s/@]+)@/*[\w.-]+:\d+[/:]"#,
@@ -36,7 +37,7 @@ const MATCH_BYTES_MIN: usize = 6;
 static COMPILED: LazyLock<[Regex; PATTERNS.len()]> = LazyLock::new(|| {
     PATTERNS.map(|pattern| {
         let compiled = RegexBuilder::new(pattern).unicode(false).build();
-        compiled.expect("the patterns are valid")
+        compiled.expect("the patterns should be valid")
     })
 });
 

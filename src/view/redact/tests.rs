@@ -12,25 +12,25 @@ fn redacted(text: &str) -> String {
 }
 
 #[track_caller]
-fn check(input: &str, expected: &str) {
+fn assert_redacts_to(input: &str, expected: &str) {
     assert_eq!(redacted(input), expected);
 }
 
 #[test]
 fn values_of_sensitive_keys_are_redacted_and_layout_is_preserved() {
-    check(
+    assert_redacts_to(
         "exporters:\n  otlp:   # to the backend\n    endpoint: a:4317\n    api_key:  \"s3cret\"   # old\n    password: hunter2\n",
         "exporters:\n  otlp:   # to the backend\n    endpoint: a:4317\n    api_key:  \"[REDACTED]\"   # old\n    password: \"[REDACTED]\"\n",
     );
 }
 
 #[test]
-fn everything_in_a_map_of_headers_is_hidden() {
-    check(
+fn all_header_values_are_redacted() {
+    assert_redacts_to(
         "headers:\n  x-scope-orgid: tenant1\n  b: ${env:B}\nnext: 1\n",
         "headers:\n  x-scope-orgid: \"[REDACTED]\"\n  b: ${env:B}\nnext: 1\n",
     );
-    check(
+    assert_redacts_to(
         "headers:\n- key: x-team\n  value: abc\n",
         "headers:\n- key: x-team\n  value: \"[REDACTED]\"\n",
     );
@@ -39,44 +39,44 @@ fn everything_in_a_map_of_headers_is_hidden() {
 #[test]
 fn references_booleans_and_file_paths_are_preserved() {
     let text = "token: ${env:TOKEN}\npassword: ${file:/run/p}\nsecret: $SECRET\nuse_token: true\ntoken_file: /run/t\nauthorization: Bearer ${env:T}\npasswd:\ncredentials: {}\n";
-    check(text, text);
+    assert_redacts_to(text, text);
 }
 
 #[test]
 fn nested_values_of_sensitive_keys_are_redacted() {
-    check(
+    assert_redacts_to(
         "secret: |\n  one\n  two\n\nafter: x\n",
         "secret: |\n  [REDACTED]\n\nafter: x\n",
     );
-    check(
+    assert_redacts_to(
         "{credentials: {user: me, pass: w}, tokens: [a1, 'b2'], x: 1}",
         "{credentials: {user: \"[REDACTED]\", pass: \"[REDACTED]\"}, tokens: [\"[REDACTED]\", \"[REDACTED]\"], x: 1}",
     );
-    check(
+    assert_redacts_to(
         "{\"password\": \"p\\\"q\", \"n\": 1}",
         "{\"password\": \"[REDACTED]\", \"n\": 1}",
     );
 }
 
 #[test]
-fn an_alias_hides_its_anchor() {
-    check(
+fn anchor_of_a_sensitive_alias_is_redacted() {
+    assert_redacts_to(
         "x: &p hunter2\npassword: *p\ny: &h {a: b1}\nheaders: *h\n",
         "x: &p \"[REDACTED]\"\npassword: *p\ny: &h {a: \"[REDACTED]\"}\nheaders: *h\n",
     );
 }
 
 #[test]
-fn a_named_pair_hides_its_value_in_either_order() {
-    check(
+fn value_next_to_a_sensitive_name_is_redacted_in_either_order() {
+    assert_redacts_to(
         "env:\n- value: abc\n  name: API_TOKEN\n- name: LEVEL\n  value: debug\n",
         "env:\n- value: \"[REDACTED]\"\n  name: API_TOKEN\n- name: LEVEL\n  value: debug\n",
     );
 }
 
 #[test]
-fn credentials_and_addresses_are_hidden_anywhere() {
-    check(
+fn http_credentials_and_url_passwords_are_redacted_anywhere() {
+    assert_redacts_to(
         "a: postgres://u:p@ss/w@h:5432/db?x=1\nb: http://${env:U}:${env:P}@h/\nc: http://h:80/@x\n# curl -H 'Authorization: Bearer abc.def'\nd: Basic dXNlcjpwdw==\n",
         "a: postgres://u:[REDACTED]@h:5432/db?x=1\nb: http://${env:U}:${env:P}@h/\nc: http://h:80/@x\n# curl -H 'Authorization: [REDACTED]\nd: Basic [REDACTED]\n",
     );
@@ -95,7 +95,7 @@ fn private_keys_are_hidden_and_certificates_stay() {
 
 #[test]
 fn commented_out_secrets_are_hidden() {
-    check(
+    assert_redacts_to(
         "a: 1\n# password: old\nb: 2 # token=xyz\n",
         "a: 1\n# password: [REDACTED]\nb: 2 # token=[REDACTED]\n",
     );
@@ -103,11 +103,11 @@ fn commented_out_secrets_are_hidden() {
 
 #[test]
 fn unparsable_documents_are_redacted_by_line() {
-    check(
+    assert_redacts_to(
         "a: [\npassword: hunter2 x\nheaders:\n  k: v1\n  l: v2\nsecret: |\n  deep: er\nb: c\n",
         "a: [\npassword: \"[REDACTED]\"\nheaders:\n  k: \"[REDACTED]\"\n  l: \"[REDACTED]\"\nsecret: \"[REDACTED]\"\n  [REDACTED]\nb: c\n",
     );
-    check(
+    assert_redacts_to(
         "[db]\npassword = \"x y\"\nhost = \"h\"\n",
         "[db]\npassword = \"[REDACTED]\"\nhost = \"h\"\n",
     );
@@ -115,7 +115,7 @@ fn unparsable_documents_are_redacted_by_line() {
 
 #[test]
 fn settings_of_auth_components_are_checked_individually() {
-    check(
+    assert_redacts_to(
         "extensions:\n  bearertokenauth/x:\n    scheme: Bearer\n    token: abc1\n",
         "extensions:\n  bearertokenauth/x:\n    scheme: Bearer\n    token: \"[REDACTED]\"\n",
     );
@@ -243,9 +243,9 @@ fn redacted_text_is_recognized() {
     let redacted = redacted("a: 1\nexporters:\n  x: {password: p}\n");
     assert_eq!(placeholder(&redacted), Some(3));
     assert_eq!(placeholder("url: http://u:[REDACTED]@h/"), Some(1));
-    let wanted = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
+    let intentional = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
     assert_eq!(
-        placeholder(wanted),
+        placeholder(intentional),
         None,
         "processors may use the placeholder as a value"
     );
@@ -307,7 +307,12 @@ fn entries() -> impl Strategy<Value = Vec<GeneratedEntry>> {
 }
 
 /// Writes entries; each key gets a number, because keys of one map are unique.
-fn write(entries: &[GeneratedEntry], indent: usize, secret: Option<&str>, text: &mut String) {
+fn write_entries(
+    entries: &[GeneratedEntry],
+    indent: usize,
+    secret: Option<&str>,
+    text: &mut String,
+) {
     let pad = " ".repeat(indent);
     for (at, entry) in entries.iter().enumerate() {
         match entry {
@@ -316,7 +321,7 @@ fn write(entries: &[GeneratedEntry], indent: usize, secret: Option<&str>, text: 
             }
             GeneratedEntry::Section(key, inner) => {
                 text.push_str(&format!("{pad}{key}{at}:\n"));
-                write(inner, indent + 2, secret, text);
+                write_entries(inner, indent + 2, secret, text);
             }
             GeneratedEntry::Secret(key, form, tail) => {
                 let Some(secret) = secret else {
@@ -346,7 +351,7 @@ proptest! {
         broken in any::<bool>(),
     ) {
         let mut text = String::new();
-        write(&entries, 0, Some(&secret), &mut text);
+        write_entries(&entries, 0, Some(&secret), &mut text);
         if broken {
             text.push_str("z: [\n}");
         }
@@ -357,7 +362,7 @@ proptest! {
     #[test]
     fn text_without_secrets_is_byte_identical(entries in entries()) {
         let mut text = String::new();
-        write(&entries, 0, None, &mut text);
+        write_entries(&entries, 0, None, &mut text);
         prop_assert_eq!(redacted(&text), text);
     }
 

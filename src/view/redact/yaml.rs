@@ -1,4 +1,6 @@
-//! Finds secrets in YAML by its structure, keeping a stack of open collections over parser events.
+//! Finds secrets in a YAML document by its structure.
+//!
+//! The scanner reads parser events and tracks the enclosing maps and lists on a stack. A *leaf* is a scalar value.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -39,7 +41,7 @@ struct ScalarSpan {
 
 impl ScalarSpan {
     /// Returns the span without quotes.
-    fn inside(&self) -> Span {
+    fn unquoted(&self) -> Span {
         match self.style {
             ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted if self.span.len() >= 2 => {
                 self.span.start + 1..self.span.end - 1
@@ -54,7 +56,7 @@ impl ScalarSpan {
 
     /// Returns whether `part` can be replaced without breaking the scalar's syntax.
     fn can_replace(&self, text: &str, part: &Span) -> bool {
-        let inside = &text[self.inside()];
+        let inside = &text[self.unquoted()];
         match self.style {
             ScalarStyle::Plain => !self.in_flow && part.start > self.span.start,
             ScalarStyle::SingleQuoted => !inside.contains('\''),
@@ -64,7 +66,7 @@ impl ScalarSpan {
     }
 }
 
-/// One open collection.
+/// A map or list whose end the parser has not reached yet.
 #[derive(Debug)]
 struct OpenCollection {
     scope: SecretScope,
@@ -75,14 +77,14 @@ struct OpenCollection {
     /// In a map, whether the next node is a value rather than a key.
     expects_value: bool,
     /// Whether a sibling such as `name: API_TOKEN` marks `value` as secret.
-    names_secret: bool,
-    /// The leaves of `value` entries.
+    has_secret_name: bool,
+    /// The indexes of the leaves that are stored under the key `value`.
     values: Vec<Range<usize>>,
     /// Whether this is the value of a sensitive key, as in `key: {inline: …}`.
     wraps_secret: bool,
     /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
-    names_attribute: bool,
-    /// The scalars of `key` entries.
+    key_is_attribute_name: bool,
+    /// The scalars under the key `key`. They are redacted unless they turn out to be attribute names.
     keys: Vec<ScalarSpan>,
     /// In a list, whether the previous item was a flag such as `--password`.
     after_flag: bool,
@@ -97,14 +99,14 @@ struct SecretScanner {
     frames: Vec<OpenCollection>,
     /// All scalars that are values, in order.
     leaves: Vec<ScalarSpan>,
-    /// The leaves of each anchor.
+    /// The indexes of the leaves that each YAML anchor covers.
     anchors: BTreeMap<usize, Range<usize>>,
     /// Leaves that turned out to be secret after they were read. The ranges may overlap.
     deferred: Vec<Range<usize>>,
     edits: Vec<Edit>,
     placeholder: Option<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
-    gap_from: usize,
+    gap_start: usize,
 }
 
 /// Scans a document for secrets. Returns `None` if the text is not a YAML map or list.
@@ -116,16 +118,16 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
         let span = span.start.byte_offset()?..span.end.byte_offset()?;
         match event {
             Event::Scalar(value, style, anchor, tag) => {
-                let tag = tag.and_then(|_| tag_before(text, scanner.gap_from..span.start));
+                let tag = tag.and_then(|_| tag_before(text, scanner.gap_start..span.start));
                 scanner.scan_comments(text, span.start);
-                scanner.gap_from = span.end.max(scanner.gap_from);
+                scanner.gap_start = span.end.max(scanner.gap_start);
                 let leaf = ScalarSpan {
                     span: trimmed(text, span),
                     tag,
                     style,
                     in_flow: scanner.frames.last().is_some_and(|frame| frame.in_flow),
                 };
-                scanner.scalar(text, &value, leaf, anchor);
+                scanner.visit_scalar(text, &value, leaf, anchor);
             }
             Event::MappingStart(style, anchor, _) => {
                 is_structured = true;
@@ -136,7 +138,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
                 scanner.open(false, style == StructureStyle::Flow, anchor);
             }
             Event::MappingEnd | Event::SequenceEnd => scanner.close(),
-            Event::Alias(anchor) => scanner.alias(anchor),
+            Event::Alias(anchor) => scanner.visit_alias(anchor),
             Event::StreamStart
             | Event::StreamEnd
             | Event::DocumentStart(..)
@@ -145,7 +147,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
         }
     }
     scanner.scan_comments(text, text.len());
-    scanner.hide_deferred();
+    scanner.redact_deferred();
     // Almost any text parses as a single scalar, and is better redacted line by line.
     is_structured.then_some(YamlSecrets {
         edits: scanner.edits,
@@ -179,15 +181,15 @@ impl SecretScanner {
         scope
     }
 
-    fn scalar(&mut self, text: &str, value: &str, leaf: ScalarSpan, anchor: usize) {
+    fn visit_scalar(&mut self, text: &str, value: &str, leaf: ScalarSpan, anchor: usize) {
         if let Some(frame) = self.frames.last_mut()
             && frame.is_map
             && !frame.expects_value
         {
-            frame.names_attribute |= classify::names_attribute(value);
+            frame.key_is_attribute_name |= classify::names_attribute(value);
             frame.key = Some(value.to_owned());
             frame.expects_value = true;
-            self.hide_embedded(text, value, &leaf);
+            self.redact_embedded(text, value, &leaf);
             return;
         }
         let scope = self.scope();
@@ -196,26 +198,26 @@ impl SecretScanner {
         if anchor != 0 {
             self.anchors.insert(anchor, at..at + 1);
         }
-        let is_certain =
+        let is_always_secret =
             scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
-        let is_hidden = is_certain || scope.shallow;
-        if is_hidden && value.trim() == REPLACEMENT || has_placeholder(value) {
+        let is_secret = is_always_secret || scope.shallow;
+        if is_secret && value.trim() == REPLACEMENT || has_placeholder(value) {
             self.placeholder.get_or_insert(leaf.span.start);
         }
-        if !is_hidden || classify::is_harmless(value) {
+        if !is_secret || classify::is_harmless(value) {
             self.track_pair(value, at);
-            self.hide_embedded(text, value, &leaf);
+            self.redact_embedded(text, value, &leaf);
         } else if let Some(frame) = self.frames.last_mut()
-            && !is_certain
+            && !is_always_secret
             && frame.key.as_deref() == Some("key")
         {
             frame.keys.push(leaf.clone());
             self.track_pair(value, at);
-            self.hide_embedded(text, value, &leaf);
+            self.redact_embedded(text, value, &leaf);
         } else {
-            self.hide(&leaf);
+            self.redact(&leaf);
         }
-        self.value_done();
+        self.finish_node();
     }
 
     /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`.
@@ -233,21 +235,21 @@ impl SecretScanner {
         })
     }
 
-    /// Tracks pairs such as `{name: API_TOKEN, value: …}`.
+    /// Tracks name-value pairs such as `{name: API_TOKEN, value: …}`, in which the name makes the value secret.
     fn track_pair(&mut self, value: &str, leaf: usize) {
         let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
             return;
         };
         match frame.key.as_deref() {
             Some("name" | "key" | "field") => {
-                frame.names_secret |= classify::holds_secret(value);
+                frame.has_secret_name |= classify::holds_secret(value);
             }
             Some("value") if !classify::is_harmless(value) => frame.values.push(leaf..leaf + 1),
             Some(_) | None => {}
         }
     }
 
-    fn hide(&mut self, leaf: &ScalarSpan) {
+    fn redact(&mut self, leaf: &ScalarSpan) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
         self.edits.push(Edit {
             span: leaf.span.clone(),
@@ -265,16 +267,16 @@ impl SecretScanner {
     }
 
     /// Redacts secrets inside a scalar, which may be an embedded document.
-    fn hide_embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
-        let inside = leaf.inside();
+    fn redact_embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
+        let inside = leaf.unquoted();
         let source = &text[inside.clone()];
         // Escapes hide line breaks and quotes from the patterns.
         let is_escaped = leaf.style == ScalarStyle::DoubleQuoted && source.contains('\\');
-        if is_escaped && !secrets_in(value).is_empty() {
-            self.hide(leaf);
+        if is_escaped && !find_secrets(value).is_empty() {
+            self.redact(leaf);
             return;
         }
-        let mut parts = secrets_in(source);
+        let mut parts = find_secrets(source);
         for part in &mut parts {
             *part = part.start + inside.start..part.end + inside.start;
         }
@@ -284,20 +286,20 @@ impl SecretScanner {
             self.edits
                 .extend(parts.into_iter().map(|span| Edit { span, form }));
         } else {
-            self.hide(leaf);
+            self.redact(leaf);
         }
     }
 
     /// Redacts the comments between two scalars, which may be commented-out settings.
     fn scan_comments(&mut self, text: &str, to: usize) {
-        if to <= self.gap_from || !text[self.gap_from..to].contains('#') {
+        if to <= self.gap_start || !text[self.gap_start..to].contains('#') {
             return;
         }
-        let comments = comments(&text[self.gap_from..to]);
+        let comments = comments(&text[self.gap_start..to]);
         let mut parts = Vec::new();
         patterns::lines(&comments, &mut parts);
         patterns::anywhere(&comments, 0..comments.len(), &mut parts);
-        let from = self.gap_from;
+        let from = self.gap_start;
         self.edits.extend(parts.into_iter().map(|part| Edit {
             span: part.start + from..part.end + from,
             form: EditKind::Part,
@@ -316,10 +318,10 @@ impl SecretScanner {
             in_sequence: parent.is_some_and(|frame| !frame.is_map),
             key: None,
             expects_value: false,
-            names_secret: false,
+            has_secret_name: false,
             values: Vec::new(),
             wraps_secret,
-            names_attribute: false,
+            key_is_attribute_name: false,
             keys: Vec::new(),
             after_flag: false,
             anchor,
@@ -335,17 +337,17 @@ impl SecretScanner {
             self.anchors
                 .insert(frame.anchor, frame.leaves_before..self.leaves.len());
         }
-        if frame.names_secret {
+        if frame.has_secret_name {
             self.deferred.extend(frame.values);
         }
-        for leaf in frame.keys.iter().filter(|_| !frame.names_attribute) {
-            self.hide(leaf);
+        for leaf in frame.keys.iter().filter(|_| !frame.key_is_attribute_name) {
+            self.redact(leaf);
         }
-        self.value_done();
+        self.finish_node();
     }
 
     /// Redacts the anchored value of an alias that is used as a secret.
-    fn alias(&mut self, anchor: usize) {
+    fn visit_alias(&mut self, anchor: usize) {
         let scope = self.scope();
         let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
         if self.follows_flag("") || scope != SecretScope::default() {
@@ -355,28 +357,28 @@ impl SecretScanner {
         {
             frame.values.push(leaves);
         }
-        self.value_done();
+        self.finish_node();
     }
 
     /// Redacts each deferred leaf once, regardless of how many aliases refer to it.
-    fn hide_deferred(&mut self) {
+    fn redact_deferred(&mut self) {
         let mut ranges = std::mem::take(&mut self.deferred);
         ranges.sort_unstable_by_key(|range| range.start);
         let leaves = std::mem::take(&mut self.leaves);
-        let mut hidden_until = 0;
+        let mut redacted_until = 0;
         for range in ranges {
             for leaf in leaves
-                .get(range.start.max(hidden_until)..range.end)
+                .get(range.start.max(redacted_until)..range.end)
                 .unwrap_or_default()
             {
-                self.hide(leaf);
+                self.redact(leaf);
             }
-            hidden_until = hidden_until.max(range.end);
+            redacted_until = redacted_until.max(range.end);
         }
     }
 
     /// Completes a node. In a map, this alternates between keys and values.
-    fn value_done(&mut self) {
+    fn finish_node(&mut self) {
         if let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) {
             frame.expects_value = !frame.expects_value;
             if !frame.expects_value {
@@ -387,7 +389,7 @@ impl SecretScanner {
 }
 
 /// Finds secrets in the text of one scalar.
-fn secrets_in(text: &str) -> Vec<Span> {
+fn find_secrets(text: &str) -> Vec<Span> {
     let mut spans = Vec::new();
     if text.contains('\n') {
         patterns::lines(text, &mut spans);

@@ -1,7 +1,7 @@
-//! Writes a fleet as a backup.
+//! Writes the fleet (the cluster's replicated state) as a backup.
 //!
-//! Rows in memory are copied from a snapshot and cannot change. Rows that are only in the store can be removed during
-//! the copy, so they are written first, and a missing row that the backup needs is an error.
+//! Rows in memory come from an immutable snapshot. Rows that exist only on disk can be removed while the backup is
+//! written, so they are copied first. The export fails if a required row has already been removed.
 
 use std::io;
 use std::sync::Arc;
@@ -17,22 +17,22 @@ use super::{Header, Writer};
 #[error("a configuration body was removed while the snapshot was written: take another snapshot")]
 pub struct BodyRemoved;
 
-/// Passes the backup of `fleet` to `out`, chunk by chunk. `read` returns rows that are not in memory.
+/// Passes the backup of `fleet` to `write_chunk`, chunk by chunk. `read` returns rows that are not in memory.
 ///
 /// Uploads that no version refers to are left out, because a client uploads them again when it creates the version.
 ///
 /// # Errors
-/// Fails if a row cannot be read, if `out` fails, or with [`BodyRemoved`] if a row was removed.
+/// Fails if a row cannot be read, if `write_chunk` fails, or with [`BodyRemoved`] if a row was removed.
 pub fn export(
     fleet: &Fleet,
     header: &Header,
     mut read: impl FnMut(&RowKey) -> io::Result<Option<Row>>,
-    mut out: impl FnMut(Vec<u8>) -> io::Result<()>,
+    mut write_chunk: impl FnMut(Vec<u8>) -> io::Result<()>,
 ) -> io::Result<()> {
     let (mut writer, first) = Writer::begin(header)?;
-    out(first)?;
-    let mut put = |key: &RowKey, row: &Row| match writer.row(key, row)? {
-        Some(chunk) => out(chunk),
+    write_chunk(first)?;
+    let mut write_row = |key: &RowKey, row: &Row| match writer.row(key, row)? {
+        Some(chunk) => write_chunk(chunk),
         None => Ok(()),
     };
     for key in fleet.row_keys() {
@@ -45,26 +45,26 @@ pub fn export(
         for part in 0..meta.parts {
             let key = RowKey::BodyPart(*hash, part);
             let row = read(&key)?.ok_or_else(|| io::Error::other(BodyRemoved))?;
-            put(&key, &row)?;
+            write_row(&key, &row)?;
         }
     }
-    let audit = write_audit_records(fleet.audit(), &mut read, &mut put)?;
+    let audit = write_audit_records(fleet.audit(), &mut read, &mut write_row)?;
     for key in fleet.row_keys() {
         match fleet.row(&key) {
             Some(Row::BodyMeta(meta)) if meta.references == 0 => {}
-            Some(Row::AuditHead(_)) => put(&key, &Row::AuditHead(Arc::new(audit.clone())))?,
-            Some(row) => put(&key, &row)?,
+            Some(Row::AuditHead(_)) => write_row(&key, &Row::AuditHead(Arc::new(audit.clone())))?,
+            Some(row) => write_row(&key, &row)?,
             None => {}
         }
     }
-    out(writer.end()?)
+    write_chunk(writer.end()?)
 }
 
-/// Writes the records of the audit chain. Returns the head of the chain with the oldest record that was still stored.
+/// Writes the records of the audit chain. Returns a copy of `head` whose `first` is the oldest record that was written.
 fn write_audit_records(
     head: &AuditHead,
     mut read: impl FnMut(&RowKey) -> io::Result<Option<Row>>,
-    mut put: impl FnMut(&RowKey, &Row) -> io::Result<()>,
+    mut write_row: impl FnMut(&RowKey, &Row) -> io::Result<()>,
 ) -> io::Result<AuditHead> {
     let mut first = None;
     for seq in head.first.max(1)..=head.last {
@@ -72,7 +72,7 @@ fn write_audit_records(
         match read(&key) {
             Ok(Some(row)) => {
                 first.get_or_insert(seq);
-                put(&key, &row)?;
+                write_row(&key, &row)?;
             }
             // the oldest records may be removed during the copy; verifying the chain reports a damaged one as missing
             Ok(None) => {}

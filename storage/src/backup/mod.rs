@@ -7,9 +7,9 @@
 //! 'E' length u32  envelope(End)                        last chunk
 //! ```
 //!
-//! Numbers are big-endian. Envelopes are those of [`crate::codec`], each with a checksum. The end chunk holds the
-//! number of rows of each kind and the SHA-256 of all preceding bytes. A reader never allocates memory based on an
-//! unchecked length.
+//! Numbers are big-endian. An envelope is a value that [`crate::codec`] has encoded, with a checksum. The end chunk
+//! holds the number of rows of each kind and the SHA-256 of all preceding bytes. A reader never allocates memory based
+//! on an unchecked length.
 
 mod export;
 mod read;
@@ -36,10 +36,10 @@ const MAGIC: [u8; 16] = *b"ampora backup\r\n\x1a";
 /// Format version that this program writes. It reads no newer version.
 pub const FORMAT: u32 = 1;
 
-/// Size of the rows after which a chunk ends. A larger row gets a chunk of its own.
+/// Maximum total size of the rows in one chunk. A larger row gets a chunk of its own.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Largest envelope, more than the codec ever produces.
+/// Maximum size of an envelope. The codec never produces a larger one.
 const ENVELOPE_BYTES_MAX: usize = 1024 * 1024 + 64;
 
 /// Length of a chunk's tag and length field.
@@ -68,11 +68,11 @@ impl Tag {
 pub struct Header {
     /// The name of the snapshot.
     pub id: String,
-    /// The lineage of the cluster.
+    /// The lineage of the cluster: the random ID of its history, which changes with each restore.
     pub lineage: u128,
     /// The index of the last applied log entry.
     pub applied_index: u64,
-    /// The fleet time at that entry.
+    /// The fleet time (the replicated monotonic clock) at that entry.
     pub fleet_time_ms: u64,
     /// The wall time at which the copy was made, for display.
     pub created_ms: u64,
@@ -135,10 +135,10 @@ pub struct Summary {
 pub enum BackupError {
     /// The file does not start like a backup.
     #[error("it is not a backup of ampora")]
-    Foreign,
+    NotABackup,
     /// The backup has a newer format.
     #[error("it has backup format {found}, this program reads up to {FORMAT}: use a newer ampora")]
-    Newer {
+    NewerFormat {
         /// The format version of the backup.
         found: u32,
     },
@@ -147,7 +147,7 @@ pub enum BackupError {
         "it was written by ampora {version} at feature level {found}, this program knows up to {FEATURE_LEVEL}: \
          use a newer ampora"
     )]
-    Features {
+    NewerFeatureLevel {
         /// The feature level of the backup.
         found: u16,
         /// The version of the program that wrote it.
@@ -187,12 +187,12 @@ impl RowCounts {
         self.0.entry(kind).or_insert((kind_name(key), 0)).1 += 1;
     }
 
-    fn numbers(&self) -> Vec<(u8, u64)> {
-        let numbers = self.0.iter();
-        numbers.map(|(kind, (_, count))| (*kind, *count)).collect()
+    fn by_key_prefix(&self) -> Vec<(u8, u64)> {
+        let counts = self.0.iter();
+        counts.map(|(kind, (_, count))| (*kind, *count)).collect()
     }
 
-    fn names(&self) -> Vec<(&'static str, u64)> {
+    fn by_name(&self) -> Vec<(&'static str, u64)> {
         self.0.values().copied().collect()
     }
 }

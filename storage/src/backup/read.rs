@@ -1,6 +1,7 @@
 //! Reads backups and verifies them.
 //!
-//! Every chunk is checked before it is decoded. A backup that was read to its end is exactly what was written.
+//! Every chunk is checked before it is decoded. The end chunk holds a hash of the whole backup, so reading to the end
+//! without an error proves that the backup is intact.
 
 use std::io::{self, Read};
 
@@ -21,7 +22,8 @@ pub struct Reader<R> {
     header: Header,
     counts: RowCounts,
     chunks: u64,
-    end: Option<[u8; 32]>,
+    /// The hash of the backup, set once the end chunk has been verified.
+    verified_sha256: Option<[u8; 32]>,
 }
 
 impl<R: Read> Reader<R> {
@@ -35,29 +37,29 @@ impl<R: Read> Reader<R> {
             offset: 0,
             sha: Sha256::new(),
         };
-        let magic = input.take(MAGIC.len())?;
+        let magic = input.read_up_to(MAGIC.len())?;
         if magic != MAGIC {
             return Err(if MAGIC.starts_with(&magic) && !magic.is_empty() {
                 input.truncated()
             } else {
-                BackupError::Foreign
+                BackupError::NotABackup
             });
         }
-        let format = input.take_exact(4)?;
+        let format = input.read_bytes(4)?;
         input.sha.update(&magic);
         input.sha.update(&format);
         let format = format.try_into().map_or(u32::MAX, u32::from_be_bytes);
         if format != FORMAT {
-            return Err(BackupError::Newer { found: format });
+            return Err(BackupError::NewerFormat { found: format });
         }
-        let (tag, offset, envelope) = input.chunk()?;
+        let (tag, offset, envelope) = input.read_chunk()?;
         if tag != Tag::Head {
             return Err(damaged(offset, "it does not start with a header"));
         }
         let header: Header =
-            decode(EnvelopeKind::BackupHead, &envelope).map_err(unreadable(offset))?;
+            decode(EnvelopeKind::BackupHead, &envelope).map_err(damaged_at(offset))?;
         if header.feature_level > FEATURE_LEVEL {
-            return Err(BackupError::Features {
+            return Err(BackupError::NewerFeatureLevel {
                 found: header.feature_level,
                 version: header.version,
             });
@@ -67,7 +69,7 @@ impl<R: Read> Reader<R> {
             header,
             counts: RowCounts::default(),
             chunks: 0,
-            end: None,
+            verified_sha256: None,
         })
     }
 
@@ -86,36 +88,42 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// Fails if the backup is damaged or incomplete, has data after its end, or cannot be read.
     pub fn rows(&mut self) -> Result<Option<Vec<(RowKey, Row)>>, BackupError> {
-        if self.end.is_some() {
+        if self.verified_sha256.is_some() {
             return Ok(None);
         }
-        let (tag, offset, envelope) = self.input.chunk()?;
+        let (tag, offset, envelope) = self.input.read_chunk()?;
         match tag {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
                 let stored: Vec<StoredRow> =
-                    decode(EnvelopeKind::BackupRows, &envelope).map_err(unreadable(offset))?;
+                    decode(EnvelopeKind::BackupRows, &envelope).map_err(damaged_at(offset))?;
                 self.chunks += 1;
-                let rows = stored.into_iter().map(|stored| self.row(&stored, offset));
+                let rows = stored
+                    .into_iter()
+                    .map(|stored| self.decode_row(&stored, offset));
                 rows.collect::<Result<Vec<_>, _>>().map(Some)
             }
             Tag::End => {
                 let end: EndChunk =
-                    decode(EnvelopeKind::BackupEnd, &envelope).map_err(unreadable(offset))?;
+                    decode(EnvelopeKind::BackupEnd, &envelope).map_err(damaged_at(offset))?;
                 self.check_end(&end, offset)?;
-                self.end = Some(end.sha256);
+                self.verified_sha256 = Some(end.sha256);
                 Ok(None)
             }
         }
     }
 
-    fn row(&mut self, stored: &StoredRow, offset: u64) -> Result<(RowKey, Row), BackupError> {
+    fn decode_row(
+        &mut self,
+        stored: &StoredRow,
+        offset: u64,
+    ) -> Result<(RowKey, Row), BackupError> {
         let Some(key) = RowKey::from_bytes(&stored.key) else {
             let version = &self.header.version;
             let message = format!("a row of an unknown kind, written by ampora {version}");
             return Err(damaged(offset, &message));
         };
-        let row = decode(EnvelopeKind::Row, &stored.row).map_err(unreadable(offset))?;
+        let row = decode(EnvelopeKind::Row, &stored.row).map_err(damaged_at(offset))?;
         self.counts.add(&key, &stored.key);
         Ok((key, row))
     }
@@ -128,10 +136,10 @@ impl<R: Read> Reader<R> {
                 "its SHA-256 does not match the data before it",
             ));
         }
-        if end.chunks != self.chunks || end.rows != self.counts.numbers() {
+        if end.chunks != self.chunks || end.rows != self.counts.by_key_prefix() {
             return Err(damaged(offset, "its row counts do not match its rows"));
         }
-        if !self.input.take(1)?.is_empty() {
+        if !self.input.read_up_to(1)?.is_empty() {
             return Err(damaged(
                 self.input.offset - 1,
                 "there is data after its end",
@@ -148,9 +156,9 @@ impl<R: Read> Reader<R> {
         while self.rows()?.is_some() {}
         Ok(Summary {
             chunks: self.chunks,
-            rows: self.counts.names(),
+            rows: self.counts.by_name(),
             bytes: self.input.offset,
-            sha256: self.end.unwrap_or_default(),
+            sha256: self.verified_sha256.unwrap_or_default(),
         })
     }
 }
@@ -165,7 +173,7 @@ struct Input<R> {
 
 impl<R: Read> Input<R> {
     /// Reads up to `bytes` bytes, fewer at the end of the input.
-    fn take(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
+    fn read_up_to(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
         let mut buffer = Vec::new();
         let limit = u64::try_from(bytes).unwrap_or(u64::MAX);
         let read = self.inner.by_ref().take(limit).read_to_end(&mut buffer);
@@ -179,8 +187,8 @@ impl<R: Read> Input<R> {
         }
     }
 
-    fn take_exact(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
-        let buffer = self.take(bytes)?;
+    fn read_bytes(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
+        let buffer = self.read_up_to(bytes)?;
         if buffer.len() == bytes {
             Ok(buffer)
         } else {
@@ -195,9 +203,9 @@ impl<R: Read> Input<R> {
     }
 
     /// Returns the tag, the position and the envelope of the next chunk.
-    fn chunk(&mut self) -> Result<(Tag, u64, Vec<u8>), BackupError> {
+    fn read_chunk(&mut self) -> Result<(Tag, u64, Vec<u8>), BackupError> {
         let offset = self.offset;
-        let frame = self.take_exact(FRAME_BYTES)?;
+        let frame = self.read_bytes(FRAME_BYTES)?;
         let (tag, length) = match frame.split_first() {
             Some((tag, length)) => (*tag, length),
             None => return Err(self.truncated()),
@@ -211,7 +219,7 @@ impl<R: Read> Input<R> {
         if length > ENVELOPE_BYTES_MAX {
             return Err(damaged(offset, "a chunk is longer than allowed"));
         }
-        let envelope = self.take_exact(length)?;
+        let envelope = self.read_bytes(length)?;
         if tag != Tag::End {
             self.sha.update(&frame);
             self.sha.update(&envelope);
@@ -227,6 +235,6 @@ fn damaged(offset: u64, what: &str) -> BackupError {
     }
 }
 
-fn unreadable(offset: u64) -> impl Fn(io::Error) -> BackupError {
+fn damaged_at(offset: u64) -> impl Fn(io::Error) -> BackupError {
     move |error| damaged(offset, &error.to_string())
 }

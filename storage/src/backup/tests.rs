@@ -27,11 +27,16 @@ fn header() -> Header {
 }
 
 fn encode_backup(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
-    let (mut writer, mut bytes) = Writer::begin(header).expect("encodes");
+    let (mut writer, mut bytes) = Writer::begin(header).expect("encoding should succeed");
     for (key, row) in rows {
-        bytes.extend(writer.row(key, row).expect("encodes").unwrap_or_default());
+        bytes.extend(
+            writer
+                .row(key, row)
+                .expect("encoding should succeed")
+                .unwrap_or_default(),
+        );
     }
-    bytes.extend(writer.end().expect("encodes"));
+    bytes.extend(writer.end().expect("encoding should succeed"));
     bytes
 }
 
@@ -79,9 +84,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn rows_come_back_and_no_chunk_is_large(rows in prop::collection::vec(row(), 0..20)) {
+    fn written_rows_are_read_back_and_counted(rows in prop::collection::vec(row(), 0..20)) {
         let bytes = encode_backup(&header(), &rows);
-        let (read_back, summary) = read(&bytes).expect("decodes");
+        let (read_back, summary) = read(&bytes).expect("decoding should succeed");
         prop_assert_eq!(&read_back, &rows);
         let counted: u64 = summary.rows.iter().map(|(_, count)| count).sum();
         prop_assert_eq!(counted, rows.len() as u64);
@@ -101,7 +106,10 @@ proptest! {
 #[test]
 fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
     let bytes = encode_backup(&header(), &sample_rows());
-    assert_eq!(read(&bytes).expect("decodes").0, sample_rows());
+    assert_eq!(
+        read(&bytes).expect("decoding should succeed").0,
+        sample_rows()
+    );
     for at in 0..bytes.len() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
@@ -111,32 +119,39 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
             };
             let position = match &error {
                 BackupError::Damaged { offset, .. } | BackupError::Truncated { offset } => *offset,
-                BackupError::Foreign => 0,
-                BackupError::Newer { .. } => 16,
+                BackupError::NotABackup => 0,
+                BackupError::NewerFormat { .. } => 16,
                 other => panic!("{other}"),
             };
             assert!(position <= bytes.len() as u64, "{error}");
         }
-        let cut = read(&bytes[..at]).expect_err("not whole");
+        let cut = read(&bytes[..at]).expect_err("a truncated backup should be rejected");
         match cut {
-            BackupError::Foreign => assert_eq!(at, 0),
+            BackupError::NotABackup => assert_eq!(at, 0),
             BackupError::Truncated { offset } => assert_eq!(offset, at as u64),
             other => panic!("cut at {at}: {other}"),
         }
     }
     let extended = [bytes.as_slice(), b"\n"].concat();
-    let refused = read(&extended).expect_err("more").to_string();
+    let refused = read(&extended)
+        .expect_err("trailing data should be rejected")
+        .to_string();
     assert!(refused.contains("there is data after its end"), "{refused}");
 }
 
 #[test]
 fn newer_and_foreign_files_are_reported_as_such() {
-    let refused = |bytes: &[u8]| read(bytes).expect_err("refused").to_string();
+    let refused = |bytes: &[u8]| {
+        read(bytes)
+            .expect_err("the backup should be rejected")
+            .to_string()
+    };
     assert_eq!(
         refused(b"PK\x03\x04 something else"),
         "it is not a backup of ampora"
     );
     let mut newer = encode_backup(&header(), &sample_rows());
+    // byte 19 is the last byte of the format version
     newer[19] = 2;
     assert_eq!(
         refused(&newer),
@@ -148,39 +163,45 @@ fn newer_and_foreign_files_are_reported_as_such() {
         ..header()
     };
     let refused = refused(&encode_backup(&newer_header, &sample_rows()));
-    let wanted = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
-    assert!(refused.contains(&wanted), "{refused}");
+    let expected = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
+    assert!(refused.contains(&expected), "{refused}");
 }
 
-/// Each of the swapped chunks has a valid checksum.
+/// Each swapped chunk still has a valid checksum, so only the hash of the whole backup detects the swap.
 #[test]
 fn swapped_chunks_are_detected() {
     let part = |part| {
         let key = RowKey::BodyPart(ConfigHash([1; 32]), part);
         (key, Row::BodyPart(vec![9; 200_000].into()))
     };
-    let (mut writer, mut swapped) = Writer::begin(&header()).expect("encodes");
+    let (mut writer, mut swapped) = Writer::begin(&header()).expect("encoding should succeed");
     let mut chunks = Vec::new();
     for (key, row) in [part(0), part(1), part(2)] {
-        chunks.extend(writer.row(&key, &row).expect("encodes"));
+        chunks.extend(writer.row(&key, &row).expect("encoding should succeed"));
     }
-    let last = writer.end().expect("encodes");
-    assert_eq!(chunks.len(), 2, "one row each, the third with the end");
+    let last = writer.end().expect("encoding should succeed");
+    assert_eq!(chunks.len(), 2, "the third row should be written by `end`");
     let in_order = [&swapped[..], &chunks.concat(), &last].concat();
-    assert_eq!(read(&in_order).expect("decodes").0.len(), 3);
+    assert_eq!(read(&in_order).expect("decoding should succeed").0.len(), 3);
     chunks.reverse();
     swapped.extend([chunks.concat(), last].concat());
-    let refused = read(&swapped).map(drop).expect_err("refused").to_string();
+    let refused = read(&swapped)
+        .map(drop)
+        .expect_err("the backup should be rejected")
+        .to_string();
     assert!(refused.contains("SHA-256"), "{refused}");
 }
 
-/// A length of 4 GiB allocates no memory.
+/// A chunk that claims a length of 4 GiB is rejected before any memory is allocated for it.
 #[test]
 fn malicious_lengths_are_rejected_before_the_chunk_is_read() {
     let mut bytes = encode_backup(&header(), &sample_rows());
+    // keep only the magic bytes and the format version
     bytes.truncate(20);
     bytes.extend([b'H', 0xff, 0xff, 0xff, 0xff, 0]);
-    let refused = read(&bytes).expect_err("refused").to_string();
+    let refused = read(&bytes)
+        .expect_err("the backup should be rejected")
+        .to_string();
     assert_eq!(
         refused,
         "it is damaged at byte 20: a chunk is longer than allowed"

@@ -32,14 +32,14 @@ impl Writer {
             counts: RowCounts::default(),
             chunks: 0,
         };
-        let mut first = MAGIC.to_vec();
-        first.extend_from_slice(&FORMAT.to_be_bytes());
-        first.extend(frame(
+        let mut prefix = MAGIC.to_vec();
+        prefix.extend_from_slice(&FORMAT.to_be_bytes());
+        prefix.extend(frame(
             Tag::Head,
             &encode(EnvelopeKind::BackupHead, header)?,
         )?);
-        writer.sha.update(&first);
-        Ok((writer, first))
+        writer.sha.update(&prefix);
+        Ok((writer, prefix))
     }
 
     /// Adds a row. Returns a chunk when one is full.
@@ -48,17 +48,24 @@ impl Writer {
     /// Fails if the row is larger than the limit for stored values.
     pub fn row(&mut self, key: &RowKey, row: &Row) -> io::Result<Option<Vec<u8>>> {
         let row = Bytes::from(encode(EnvelopeKind::Row, row)?);
-        let name = Bytes::from(key.to_bytes());
-        self.counts.add(key, &name);
-        let bytes = name.len() + row.len();
+        let key_bytes = Bytes::from(key.to_bytes());
+        self.counts.add(key, &key_bytes);
+        let bytes = key_bytes.len() + row.len();
         let is_full = !self.pending.is_empty() && self.pending_bytes + bytes > CHUNK_BYTES;
-        let chunk = if is_full { Some(self.chunk()?) } else { None };
-        self.pending.push(StoredRow { key: name, row });
+        let chunk = if is_full {
+            Some(self.finish_chunk()?)
+        } else {
+            None
+        };
+        self.pending.push(StoredRow {
+            key: key_bytes,
+            row,
+        });
         self.pending_bytes += bytes;
         Ok(chunk)
     }
 
-    fn chunk(&mut self) -> io::Result<Vec<u8>> {
+    fn finish_chunk(&mut self) -> io::Result<Vec<u8>> {
         let rows = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         self.chunks += 1;
@@ -75,11 +82,11 @@ impl Writer {
         let mut last = if self.pending.is_empty() {
             Vec::new()
         } else {
-            self.chunk()?
+            self.finish_chunk()?
         };
         let end = EndChunk {
             chunks: self.chunks,
-            rows: self.counts.numbers(),
+            rows: self.counts.by_key_prefix(),
             sha256: self.sha.finalize().into(),
         };
         last.extend(frame(Tag::End, &encode(EnvelopeKind::BackupEnd, &end)?)?);

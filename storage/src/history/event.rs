@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid};
 use serde::{Deserialize, Serialize};
 
-/// Largest JSON of an event. A larger event is stored without its largest part, and is marked accordingly.
+/// Maximum size of an event's JSON body. A larger event is stored without its largest part, and is marked accordingly.
 pub const EVENT_BYTES_MAX: usize = 64 * 1024;
 
-/// Largest JSON of a document.
+/// Maximum size of a document's JSON body.
 pub const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
 
 /// Identifies a stream: the events of one run of one node, numbered without gaps. The value is random.
@@ -27,7 +27,9 @@ impl std::fmt::Debug for StreamId {
     }
 }
 
-/// The kind of an event. Append only: the numbers are stored in spools, the names in tables and in REST responses.
+/// The kind of an event.
+///
+/// Only add variants at the end: spools store their numbers, and tables and REST responses use their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EventKind {
     /// A node took over the session of the agent.
@@ -84,8 +86,9 @@ pub struct Event {
     pub at_ms: u64,
     /// The agent.
     pub agent: InstanceUid,
-    /// The fence of the session in which the event happened. It orders the events of an agent across nodes,
-    /// independent of their wall clocks.
+    /// The fence of the session in which the event happened.
+    ///
+    /// The fence grows whenever the agent gets a new owner, so it orders events across nodes without wall clocks.
     pub fence: Fence,
     /// The kind of the event.
     pub kind: EventKind,
@@ -106,7 +109,7 @@ pub struct Document {
 
 /// An event with its number in its stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spooled {
+pub struct SpooledEvent {
     /// The number, starting at 1. A gap means that events were deliberately removed and counted.
     pub seq: u64,
     /// The event.

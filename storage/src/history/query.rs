@@ -1,4 +1,4 @@
-//! Queries of history and their results, the same for the spool and for Postgres.
+//! History queries and their results. The same types are used for the local spool and for Postgres.
 //!
 //! Nodes send these types to each other, so existing fields must not change.
 
@@ -43,7 +43,7 @@ pub struct Query {
 
 impl Query {
     /// Returns whether the query includes an item of its agent.
-    pub fn wants(&self, item: &Item) -> bool {
+    pub fn matches(&self, item: &Item) -> bool {
         let at_ms = item.position.at_ms;
         self.since_ms.is_none_or(|since| at_ms >= since)
             && self.until_ms.is_none_or(|until| at_ms < until)
@@ -73,8 +73,9 @@ pub struct Item {
 pub struct AgentSnapshot {
     /// The agent.
     pub agent: InstanceUid,
-    /// The newest event of each kind up to that time, at least one. They are sorted in the order in which they
-    /// happened, according to the clusters and ownerships under which they were reported.
+    /// The newest event of each kind up to that time, at least one.
+    ///
+    /// The events are sorted oldest first: by the cluster that recorded them, then by fence, then by position.
     pub items: Vec<Item>,
 }
 
@@ -93,16 +94,16 @@ impl PartialPage {
     /// It takes at most `limit` items and [`PAGE_BYTES_MAX`] bytes, but at least one item. To find out whether
     /// another page follows, the caller passes one item more than the limit.
     #[must_use]
-    pub fn of(mut items: Vec<Item>, limit: usize) -> Self {
+    pub fn new(mut items: Vec<Item>, limit: usize) -> Self {
         let mut bytes = 0_usize;
         let fits = items.iter().take(limit).take_while(|item| {
             bytes = bytes.saturating_add(item.body.len());
             bytes <= PAGE_BYTES_MAX
         });
         let count = fits.count().max(1);
-        let is_more = items.len() > count;
+        let has_more = items.len() > count;
         items.truncate(count);
-        let last = items.last().filter(|_| is_more);
+        let last = items.last().filter(|_| has_more);
         Self {
             next: last.map(|item| item.position),
             items,
@@ -124,7 +125,7 @@ impl PartialPage {
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
         // an event is in two stores while it is being exported
         items.dedup_by_key(|item| item.position);
-        let mut page = Self::of(items, limit);
+        let mut page = Self::new(items, limit);
         page.next = page.next.or(end);
         page
     }
@@ -156,15 +157,15 @@ mod tests {
         found.retain(|item| below.is_none_or(|below| item.position < below));
         found.sort_by_key(|item| std::cmp::Reverse(item.position));
         found.truncate(limit + 1);
-        PartialPage::of(found, limit)
+        PartialPage::new(found, limit)
     }
 
     #[test]
     fn a_page_is_bounded_in_bytes_but_has_at_least_one_item() {
         let large = |seq| item((seq, 1, seq), PAGE_BYTES_MAX / 2 + 1);
-        let page = PartialPage::of(vec![large(3), large(2)], 10);
+        let page = PartialPage::new(vec![large(3), large(2)], 10);
         assert_eq!((page.items.len(), page.next), (1, Some(large(3).position)));
-        assert_eq!(PartialPage::of(Vec::new(), 10), PartialPage::default());
+        assert_eq!(PartialPage::new(Vec::new(), 10), PartialPage::default());
     }
 
     proptest! {
@@ -180,8 +181,8 @@ mod tests {
                     items.into_iter().map(|(at, seq)| item((at, stream, seq), 3)).collect()
                 })
                 .collect();
-            let mut all: Vec<Item> = stores.concat();
-            all.sort_by_key(|item| std::cmp::Reverse(item.position));
+            let mut expected: Vec<Item> = stores.concat();
+            expected.sort_by_key(|item| std::cmp::Reverse(item.position));
             let mut read = Vec::new();
             let mut below = None;
             loop {
@@ -194,7 +195,7 @@ mod tests {
                     break;
                 }
             }
-            prop_assert_eq!(read, all);
+            prop_assert_eq!(read, expected);
         }
     }
 }

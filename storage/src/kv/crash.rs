@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Kv, Op, Pair, check};
+use super::{Kv, Op, Pair, check_limits};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -24,7 +24,7 @@ struct Inner {
     durable: Map,
     visible: Map,
     unflushed: Vec<Vec<Op>>,
-    failing: bool,
+    is_failing: bool,
 }
 
 impl CrashKv {
@@ -36,7 +36,7 @@ impl CrashKv {
             apply(&mut inner.durable, batch);
         }
         inner.visible = inner.durable.clone();
-        inner.failing = false;
+        inner.is_failing = false;
     }
 
     /// Returns the number of batches that a crash could lose.
@@ -61,7 +61,7 @@ impl CrashKv {
                 durable: inner.durable.clone(),
                 visible: Map::new(),
                 unflushed: inner.unflushed.clone(),
-                failing: false,
+                is_failing: false,
             }
         };
         let copy = Self {
@@ -83,7 +83,7 @@ impl CrashKv {
 
     /// Makes every later write and flush fail.
     pub fn fail(&self) {
-        self.inner.lock().failing = true;
+        self.inner.lock().is_failing = true;
     }
 }
 
@@ -101,8 +101,8 @@ fn apply(map: &mut Map, batch: Vec<Op>) {
 }
 
 impl Inner {
-    fn writable(&self) -> io::Result<()> {
-        if self.failing {
+    fn check_writable(&self) -> io::Result<()> {
+        if self.is_failing {
             return Err(io::Error::other("the disk fails"));
         }
         Ok(())
@@ -129,9 +129,9 @@ impl Kv for CrashKv {
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
-        check(&ops)?;
+        check_limits(&ops)?;
         let mut inner = self.inner.lock();
-        inner.writable()?;
+        inner.check_writable()?;
         apply(&mut inner.visible, ops.clone());
         inner.unflushed.push(ops);
         Ok(())
@@ -139,7 +139,7 @@ impl Kv for CrashKv {
 
     fn flush(&self) -> io::Result<()> {
         let mut inner = self.inner.lock();
-        inner.writable()?;
+        inner.check_writable()?;
         for batch in std::mem::take(&mut inner.unflushed) {
             apply(&mut inner.durable, batch);
         }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::io;
 
 pub use crash::CrashKv;
-pub use sled::{Fatal, SledKv};
+pub use sled::{FatalErrorHandler, SledKv};
 
 /// Largest value. sled 0.34 moves leaves with larger values into files that it never syncs.
 pub const VALUE_BYTES_MAX: usize = 4096;
@@ -63,8 +63,8 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
     fn flush(&self) -> io::Result<()>;
 }
 
-/// Rejects batches that would harm the store.
-fn check(ops: &[Op]) -> io::Result<()> {
+/// Rejects a batch that has too many changes or contains a value that is too large.
+fn check_limits(ops: &[Op]) -> io::Result<()> {
     if ops.len() > BATCH_OPS_MAX {
         return Err(io::Error::other(format!(
             "a batch of {} changes is larger than {BATCH_OPS_MAX}",

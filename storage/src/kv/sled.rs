@@ -8,23 +8,23 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Kv, Op, Pair, check};
+use super::{Kv, Op, Pair, check_limits};
 
-/// Size of sled's page cache. The end of the log and the rows that follow it fit into it.
+/// Size of sled's page cache. It is large enough for the newest log entries and the rows that they change.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Key of a counter of starts. The check of the disk barrier writes it, so the value changes every time.
-const STARTS: &[u8] = b"m:starts";
+/// Key of a counter that is incremented at each start, so that the disk barrier check has something to flush.
+const START_COUNT_KEY: &[u8] = b"m:starts";
 
-/// Called with an error after which nothing more may be written.
-pub type Fatal = Arc<dyn Fn(&io::Error) + Send + Sync>;
+/// A callback for storage errors after which it is unsafe to write anything more.
+pub type FatalErrorHandler = Arc<dyn Fn(&io::Error) + Send + Sync>;
 
 /// A sled database.
 #[derive(Clone)]
 pub struct SledKv {
     db: ::sled::Db,
     path: PathBuf,
-    fatal: Fatal,
+    on_fatal_error: FatalErrorHandler,
 }
 
 impl fmt::Debug for SledKv {
@@ -38,15 +38,19 @@ impl SledKv {
     ///
     /// # Errors
     /// Fails if the disk fails, if a flush does not reach the disk barrier, or if `blobs/` is not empty.
-    pub fn open(path: &Path, fatal: Fatal) -> io::Result<Self> {
-        Self::open_cached(path, CACHE_BYTES, fatal)
+    pub fn open(path: &Path, on_fatal_error: FatalErrorHandler) -> io::Result<Self> {
+        Self::open_cached(path, CACHE_BYTES, on_fatal_error)
     }
 
     /// Opens the database with a page cache of `cache_bytes` bytes.
     ///
     /// # Errors
     /// Fails in the same cases as [`SledKv::open`].
-    pub fn open_cached(path: &Path, cache_bytes: u64, fatal: Fatal) -> io::Result<Self> {
+    pub fn open_cached(
+        path: &Path,
+        cache_bytes: u64,
+        on_fatal_error: FatalErrorHandler,
+    ) -> io::Result<Self> {
         let db = ::sled::Config::new()
             .path(path)
             .cache_capacity(cache_bytes)
@@ -55,7 +59,7 @@ impl SledKv {
         let kv = Self {
             db,
             path: path.to_owned(),
-            fatal,
+            on_fatal_error,
         };
         kv.check_barrier()?;
         let blobs = kv.blobs()?;
@@ -68,7 +72,7 @@ impl SledKv {
         Ok(kv)
     }
 
-    /// Returns the number of files in `blobs/`. It is always 0, because no value is large enough.
+    /// Returns the number of files in `blobs/`. It should be 0, because values are too small for sled to store there.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
@@ -82,10 +86,10 @@ impl SledKv {
 
     fn check_barrier(&self) -> io::Result<()> {
         let before = crate::barrier::barriers();
-        let starts = self.get(STARTS)?.unwrap_or_default();
+        let starts = self.get(START_COUNT_KEY)?.unwrap_or_default();
         let starts = starts.try_into().map_or(0, u64::from_be_bytes);
         let next = starts.wrapping_add(1).to_be_bytes().to_vec();
-        self.batch(vec![Op::Put(STARTS.to_vec(), next)])?;
+        self.batch(vec![Op::Put(START_COUNT_KEY.to_vec(), next)])?;
         self.flush()?;
         if crate::barrier::barriers() == before {
             return Err(io::Error::other(
@@ -96,10 +100,10 @@ impl SledKv {
     }
 
     /// Reports every sled error as fatal, because memory and disk may differ after one.
-    fn checked<T>(&self, result: ::sled::Result<T>) -> io::Result<T> {
+    fn report_if_error<T>(&self, result: ::sled::Result<T>) -> io::Result<T> {
         result.map_err(|error| {
             let error = io::Error::from(error);
-            (self.fatal)(&error);
+            (self.on_fatal_error)(&error);
             error
         })
     }
@@ -107,7 +111,7 @@ impl SledKv {
 
 impl Kv for SledKv {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        let value = self.checked(self.db.get(key))?;
+        let value = self.report_if_error(self.db.get(key))?;
         Ok(value.map(|value| value.to_vec()))
     }
 
@@ -117,7 +121,7 @@ impl Kv for SledKv {
             .range::<&[u8], _>(bounds)
             .take(limit)
             .map(|pair| {
-                let (key, value) = self.checked(pair)?;
+                let (key, value) = self.report_if_error(pair)?;
                 Ok((key.to_vec(), value.to_vec()))
             })
             .collect()
@@ -129,14 +133,14 @@ impl Kv for SledKv {
             .range::<&[u8], _>(bounds)
             .next_back()
             .map(|pair| {
-                let (key, value) = self.checked(pair)?;
+                let (key, value) = self.report_if_error(pair)?;
                 Ok((key.to_vec(), value.to_vec()))
             })
             .transpose()
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
-        check(&ops)?;
+        check_limits(&ops)?;
         let mut batch = ::sled::Batch::default();
         for op in ops {
             match op {
@@ -144,10 +148,10 @@ impl Kv for SledKv {
                 Op::Remove(key) => batch.remove(key),
             }
         }
-        self.checked(self.db.apply_batch(batch))
+        self.report_if_error(self.db.apply_batch(batch))
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.checked(self.db.flush()).map(drop)
+        self.report_if_error(self.db.flush()).map(drop)
     }
 }

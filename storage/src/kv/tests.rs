@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::*;
 
 fn for_each_store(check: impl Fn(&dyn Kv)) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let sled = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opens");
+    let dir = tempfile::tempdir().expect("a temporary directory should be created");
+    let sled = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opening should succeed");
     check(&sled);
-    assert_eq!(sled.blobs().expect("readable"), 0);
+    assert_eq!(sled.blobs().expect("the read should succeed"), 0);
     check(&CrashKv::default());
 }
 
@@ -20,23 +20,32 @@ fn put(key: &[u8], value: &[u8]) -> Op {
 fn batches_are_visible_at_once_and_ordered() {
     for_each_store(|kv| {
         kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")])
-            .expect("written");
-        kv.flush().expect("flushed");
-        assert_eq!(kv.get(b"l1").expect("read"), Some(b"a".to_vec()));
+            .expect("the write should succeed");
+        kv.flush().expect("the flush should succeed");
+        assert_eq!(
+            kv.get(b"l1").expect("the read should succeed"),
+            Some(b"a".to_vec())
+        );
         let keys = |pairs: Vec<Pair>| pairs.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
         assert_eq!(
-            keys(kv.range(b"l", b"m", 9).expect("read")),
+            keys(kv.range(b"l", b"m", 9).expect("the read should succeed")),
             [b"l1".to_vec(), b"l2".to_vec()]
         );
-        assert_eq!(kv.range(b"l", b"m", 1).expect("read").len(), 1);
+        assert_eq!(
+            kv.range(b"l", b"m", 1)
+                .expect("the read should succeed")
+                .len(),
+            1
+        );
         let last = kv
             .last(b"l", b"m")
-            .expect("read")
-            .expect("the value exists");
+            .expect("the read should succeed")
+            .expect("the value should exist");
         assert_eq!(last, (b"l2".to_vec(), b"b".to_vec()));
-        kv.batch(vec![Op::Remove(b"l2".to_vec())]).expect("removed");
-        assert_eq!(kv.get(b"l2").expect("read"), None);
-        assert_eq!(kv.last(b"x", b"y").expect("read"), None);
+        kv.batch(vec![Op::Remove(b"l2".to_vec())])
+            .expect("the removal should succeed");
+        assert_eq!(kv.get(b"l2").expect("the read should succeed"), None);
+        assert_eq!(kv.last(b"x", b"y").expect("the read should succeed"), None);
     });
 }
 
@@ -46,23 +55,25 @@ fn oversized_values_and_batches_are_refused() {
         let large = vec![0; VALUE_BYTES_MAX + 1];
         assert!(kv.batch(vec![put(b"k", &large)]).is_err());
         assert!(kv.batch(vec![put(b"k", b""); BATCH_OPS_MAX + 1]).is_err());
-        assert_eq!(kv.get(b"k").expect("read"), None);
+        assert_eq!(kv.get(b"k").expect("the read should succeed"), None);
     });
 }
 
 #[test]
 fn a_crash_keeps_flushed_batches_and_a_prefix_of_the_others() {
     let kv = CrashKv::default();
-    kv.batch(vec![put(b"1", b"")]).expect("written");
-    kv.flush().expect("flushed");
+    kv.batch(vec![put(b"1", b"")])
+        .expect("the write should succeed");
+    kv.flush().expect("the flush should succeed");
     for key in [b"2", b"3", b"4"] {
-        kv.batch(vec![put(key, b"")]).expect("written");
+        kv.batch(vec![put(key, b"")])
+            .expect("the write should succeed");
     }
     for survivors in 0..=3 {
         let left = kv
             .after_crash(survivors)
             .range(b"0", b"9", 9)
-            .expect("read");
+            .expect("the read should succeed");
         assert_eq!(left.len(), 1 + survivors);
     }
 }
@@ -80,14 +91,15 @@ fn open_when_closed(path: &std::path::Path) -> SledKv {
 
 #[test]
 fn a_closed_store_keeps_its_content() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a temporary directory should be created");
     for start in 0..3_u8 {
         let kv = open_when_closed(dir.path());
         assert_eq!(
-            kv.get(b"k").expect("read"),
+            kv.get(b"k").expect("the read should succeed"),
             (start > 0).then(|| vec![start])
         );
-        kv.batch(vec![put(b"k", &[start + 1])]).expect("written");
-        kv.flush().expect("flushed");
+        kv.batch(vec![put(b"k", &[start + 1])])
+            .expect("the write should succeed");
+        kv.flush().expect("the flush should succeed");
     }
 }

@@ -1,7 +1,7 @@
 //! Parses the URL of a Postgres server.
 //!
 //! The parser of the Postgres library rejects common options such as `sslrootcert`, and its errors may contain a part
-//! of a password. This parser never repeats a value.
+//! of a password. The errors of this parser never contain a value from the URL.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -14,11 +14,11 @@ use super::tls::{Authorities, SslSetting};
 /// Time limit for connecting to one address, unless the URL sets another one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection is closed.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle time after which a keepalive probe is sent.
-const KEEPALIVE_AFTER: Duration = Duration::from_secs(30);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 /// Interval between keepalive probes.
-const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of unanswered probes after which the connection is closed.
 const KEEPALIVE_TRIES: u32 = 3;
 
@@ -34,7 +34,7 @@ pub(super) struct Address {
     /// Settings for the Postgres library. TLS is configured separately.
     pub(super) config: Config,
     /// Hosts, ports and database, for display.
-    pub(super) shown: String,
+    pub(super) display_name: String,
     /// The value of `sslmode`, unless it is one that silently falls back to plain text.
     pub(super) tls: Option<SslSetting>,
     /// The value of `sslrootcert`.
@@ -61,7 +61,7 @@ impl Address {
     ///
     /// # Errors
     /// Returns a description of the problem that contains no value of the URL.
-    pub(super) fn of(url: &str) -> Result<Self, String> {
+    pub(super) fn parse(url: &str) -> Result<Self, String> {
         let schemes = ["postgres://", "postgresql://"];
         let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
         let rest = rest.ok_or("it starts with neither postgres:// nor postgresql://")?;
@@ -75,9 +75,9 @@ impl Address {
         config
             .application_name("ampora")
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_user_timeout(UNACKNOWLEDGED_MAX)
-            .keepalives_idle(KEEPALIVE_AFTER)
-            .keepalives_interval(KEEPALIVE_EVERY)
+            .tcp_user_timeout(UNACKNOWLEDGED_TIMEOUT)
+            .keepalives_idle(KEEPALIVE_IDLE)
+            .keepalives_interval(KEEPALIVE_INTERVAL)
             .keepalives_retries(KEEPALIVE_TRIES);
         let mut parts = UrlParts::default();
         let hosts = match authority.rsplit_once('@') {
@@ -85,54 +85,54 @@ impl Address {
             Some((user, hosts)) => {
                 let (user, password) = user.split_once(':').unwrap_or((user, ""));
                 if !user.is_empty() {
-                    config.user(text(user, "the user name")?);
+                    config.user(decode_text(user, "the user name")?);
                 }
                 if !password.is_empty() {
-                    config.password(decoded(password).ok_or(ENCODING_HINT)?);
+                    config.password(percent_decode(password).ok_or(ENCODING_HINT)?);
                 }
                 hosts
             }
         };
         for host in hosts.split(',').filter(|host| !host.is_empty()) {
-            parts.host_and_port(host)?;
+            parts.add_host_and_port(host)?;
         }
-        let database = text(path.trim_start_matches('/'), "the name of the database")?;
+        let database = decode_text(path.trim_start_matches('/'), "the name of the database")?;
         parts.database = Some(database).filter(|name| !name.is_empty());
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            parts.option(&mut config, name, value)?;
+            parts.apply_option(&mut config, name, value)?;
         }
         parts.into_address(config)
     }
 }
 
 impl UrlParts {
-    fn host_and_port(&mut self, text: &str) -> Result<(), String> {
+    fn add_host_and_port(&mut self, text: &str) -> Result<(), String> {
         let (host, port) = match text.strip_prefix('[').and_then(|v6| v6.split_once(']')) {
             Some((host, after)) => (host, after.strip_prefix(':').unwrap_or(after)),
             None => text.split_once(':').unwrap_or((text, "")),
         };
-        self.hosts.push(self::text(host, "a host")?);
+        self.hosts.push(decode_text(host, "a host")?);
         self.ports.push(if port.is_empty() {
             DEFAULT_PORT
         } else {
-            port_of(port)?
+            parse_port(port)?
         });
         Ok(())
     }
 
-    fn option(&mut self, config: &mut Config, name: &str, value: &str) -> Result<(), String> {
-        let value = text(value, "the value of an option")?;
+    fn apply_option(&mut self, config: &mut Config, name: &str, value: &str) -> Result<(), String> {
+        let value = decode_text(value, "the value of an option")?;
         let invalid = |expected: &str| Err(format!("the option `{name}` has to be {expected}"));
         match name {
             "host" => self.hosts = value.split(',').map(str::to_owned).collect(),
-            "port" => self.ports = value.split(',').map(port_of).collect::<Result<_, _>>()?,
+            "port" => self.ports = value.split(',').map(parse_port).collect::<Result<_, _>>()?,
             "hostaddr" => {
-                let all: Result<_, _> = value.split(',').map(str::parse).collect();
-                let Ok(all) = all else {
+                let addresses: Result<_, _> = value.split(',').map(str::parse).collect();
+                let Ok(addresses) = addresses else {
                     return invalid("an IP address for each host");
                 };
-                self.addresses = all;
+                self.addresses = addresses;
             }
             "user" => {
                 config.user(value);
@@ -209,14 +209,14 @@ impl UrlParts {
                 "the number of ports or addresses differs from the number of hosts".to_owned(),
             );
         }
-        let mut shown = Vec::new();
+        let mut display_name = Vec::new();
         for at in 0..count {
             let host = self.hosts.get(at).cloned();
             let host = host.or_else(|| self.addresses.get(at).map(ToString::to_string));
             let port = ports.get(at).unwrap_or(&ports[0]);
-            shown.push(format!("{}:{port}", host.unwrap_or_default()));
+            display_name.push(format!("{}:{port}", host.unwrap_or_default()));
         }
-        let mut shown = shown.join(",");
+        let mut display_name = display_name.join(",");
         for host in &self.hosts {
             config.host(host);
         }
@@ -228,7 +228,7 @@ impl UrlParts {
         }
         if let Some(database) = &self.database {
             config.dbname(database);
-            shown = format!("{shown}/{database}");
+            display_name = format!("{display_name}/{database}");
         }
         let is_socket = self.addresses.is_empty() && self.hosts.iter().all(|host| is_path(host));
         let is_local = if self.addresses.is_empty() {
@@ -240,7 +240,7 @@ impl UrlParts {
         };
         Ok(Address {
             config,
-            shown,
+            display_name,
             tls: self.tls,
             authorities: self.authorities,
             is_local,
@@ -257,18 +257,18 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-fn port_of(text: &str) -> Result<u16, String> {
+fn parse_port(text: &str) -> Result<u16, String> {
     text.parse()
         .map_err(|_| format!("a port is not a number up to 65535, or {ENCODING_HINT}"))
 }
 
-fn text(encoded: &str, what: &str) -> Result<String, String> {
-    let bytes = decoded(encoded).and_then(|bytes| String::from_utf8(bytes).ok());
+fn decode_text(encoded: &str, what: &str) -> Result<String, String> {
+    let bytes = percent_decode(encoded).and_then(|bytes| String::from_utf8(bytes).ok());
     bytes.ok_or_else(|| format!("{what} is not percent-encoded UTF-8"))
 }
 
 /// Decodes percent-encoding. As in libpq, a plus sign stands for itself.
-fn decoded(text: &str) -> Option<Vec<u8>> {
+fn percent_decode(text: &str) -> Option<Vec<u8>> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
@@ -287,13 +287,13 @@ mod tests {
 
     use super::*;
 
-    fn of(url: &str) -> Address {
-        Address::of(url).unwrap()
+    fn parse(url: &str) -> Address {
+        Address::parse(url).unwrap()
     }
 
     #[test]
     fn every_part_of_a_url_is_parsed() {
-        let address = of(
+        let address = parse(
             "postgres://am%40x:p%2Fw%3F+s@db.example:5433/hist%20ory?application_name=x&connect_timeout=9\
              &target_session_attrs=read-write&sslmode=verify-ca&sslrootcert=/etc/ca.pem&options=-csearch_path%3Da",
         );
@@ -309,29 +309,32 @@ mod tests {
         assert_eq!(address.tls, Some(SslSetting::VerifyCa));
         let file = Authorities::File(PathBuf::from("/etc/ca.pem"));
         assert_eq!(address.authorities, Some(file));
-        assert_eq!(address.shown, "db.example:5433/hist ory");
+        assert_eq!(address.display_name, "db.example:5433/hist ory");
         assert!(!address.is_local && !address.is_socket);
         assert!(!format!("{config:?}").contains("p/w"));
     }
 
     #[test]
     fn sockets_addresses_and_several_hosts_are_parsed() {
-        let socket = of("postgres:///d?host=/run/pg&port=6432&user=u&password=s");
+        let socket = parse("postgres:///d?host=/run/pg&port=6432&user=u&password=s");
         assert!(socket.is_socket && socket.is_local);
         let path = Host::Unix(Path::new("/run/pg").to_owned());
         assert_eq!(socket.config.get_hosts(), std::slice::from_ref(&path));
-        assert_eq!(socket.shown, "/run/pg:6432/d");
-        assert_eq!(of("postgres://u@%2Frun%2Fpg/d").config.get_hosts(), [path]);
+        assert_eq!(socket.display_name, "/run/pg:6432/d");
+        assert_eq!(
+            parse("postgres://u@%2Frun%2Fpg/d").config.get_hosts(),
+            [path]
+        );
         // the format of cloud connectors
-        assert!(of("postgres://u:p@/d?host=/cloudsql/a:b").is_socket);
-        let two = of("postgresql://u@a:1,[::1]:2/d");
+        assert!(parse("postgres://u:p@/d?host=/cloudsql/a:b").is_socket);
+        let two = parse("postgresql://u@a:1,[::1]:2/d");
         assert_eq!(two.config.get_ports(), [1, 2]);
-        assert_eq!(two.shown, "a:1,::1:2/d");
+        assert_eq!(two.display_name, "a:1,::1:2/d");
         assert!(!two.is_local);
-        assert!(of("postgres://u@[::1]/d").is_local && of("postgres://localhost").is_local);
-        let named = of("postgres://db.example/d?hostaddr=127.0.0.1");
+        assert!(parse("postgres://u@[::1]/d").is_local && parse("postgres://localhost").is_local);
+        let named = parse("postgres://db.example/d?hostaddr=127.0.0.1");
         assert!(named.is_local && !named.is_socket);
-        assert_eq!(of("postgres://u@h/d?sslmode=prefer").tls, None);
+        assert_eq!(parse("postgres://u@h/d?sslmode=prefer").tls, None);
     }
 
     #[test]
@@ -354,12 +357,12 @@ mod tests {
             "postgres://u@h/d?connect_timeout=hunter2",
             "postgres://u@h,i/d?hostaddr=1.1.1.1",
         ] {
-            let error = Address::of(bad)
+            let error = Address::parse(bad)
                 .err()
                 .unwrap_or_else(|| panic!("{bad} is accepted"));
             assert!(!error.to_lowercase().contains("hunter2"), "{error}");
         }
-        let error = Address::of("postgres://u@h/d?gssencmode=disable").err();
+        let error = Address::parse("postgres://u@h/d?gssencmode=disable").err();
         assert!(error.unwrap().contains("`gssencmode`"));
     }
 }

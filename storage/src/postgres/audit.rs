@@ -1,4 +1,6 @@
-//! Writes audit records to `audit_events` and reads them. The hash identifies a record.
+//! Writes audit records to `audit_events` and reads them. A record is identified by its hash.
+//!
+//! Records are numbered per *lineage*, the random ID of one continuous history of a cluster.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,8 +22,9 @@ use crate::history::query::PAGE_MAX;
 /// cursor.
 ///
 /// # Errors
-/// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::SetBack`]. Some records may have been written
-/// then, but the cursor has not moved.
+/// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::CursorMovedBack`].
+///
+/// Some records may have been written then, but the cursor has not moved.
 pub async fn write_audit(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
@@ -68,7 +71,7 @@ INSERT INTO audit_events (hash, lineage, seq, log_index, deadline_ms, at, actor,
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS x ORDER BY 1
 ON CONFLICT (hash) DO NOTHING";
 
-    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
+    fn from_rows(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
         let mut columns = Self::default();
         for (lineage, record) in rows {
             columns.hashes.push(record.hash.to_vec());
@@ -81,7 +84,7 @@ ON CONFLICT (hash) DO NOTHING";
             {
                 column.push(bigint(number)?);
             }
-            columns.at.push(days::instant(record.at_ms));
+            columns.at.push(days::to_system_time(record.at_ms));
             let texts = [
                 &record.actor,
                 &record.from,
@@ -105,22 +108,22 @@ ON CONFLICT (hash) DO NOTHING";
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {
-        let mut all: Vec<Parameter<'_>> = vec![
+        let mut parameters: Vec<Parameter<'_>> = vec![
             (&self.hashes, Type::BYTEA_ARRAY),
             (&self.lineages, Type::UUID_ARRAY),
         ];
         for column in &self.numbers {
-            all.push((column, Type::INT8_ARRAY));
+            parameters.push((column, Type::INT8_ARRAY));
         }
-        all.push((&self.at, Type::TIMESTAMPTZ_ARRAY));
+        parameters.push((&self.at, Type::TIMESTAMPTZ_ARRAY));
         for column in &self.texts {
-            all.push((column, Type::TEXT_ARRAY));
+            parameters.push((column, Type::TEXT_ARRAY));
         }
         for column in &self.values {
-            all.push((column, Type::JSONB_ARRAY));
+            parameters.push((column, Type::JSONB_ARRAY));
         }
-        all.push((&self.previous, Type::BYTEA_ARRAY));
-        all
+        parameters.push((&self.previous, Type::BYTEA_ARRAY));
+        parameters
     }
 }
 
@@ -130,11 +133,11 @@ pub type AuditPosition = (u64, u128, u64);
 /// A query for a page of the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditQuery {
-    /// The exact name of the token.
+    /// Only records whose actor (the name of an API token) is exactly this.
     pub actor: Option<String>,
-    /// The exact name of the action.
+    /// Only records with exactly this action.
     pub action: Option<String>,
-    /// The exact name of the target.
+    /// Only records with exactly this target.
     pub target: Option<String>,
     /// Earliest wall time, inclusive.
     pub since_ms: Option<u64>,
@@ -146,7 +149,7 @@ pub struct AuditQuery {
     pub limit: u16,
 }
 
-const PAGE: &str = "\
+const SELECT_PAGE: &str = "\
 SELECT lineage, seq, log_index, deadline_ms, at, actor, from_address, request_id, action, target, before, after,
        previous, hash
 FROM audit_events
@@ -164,9 +167,9 @@ pub async fn audit(
     query: &AuditQuery,
 ) -> Result<Vec<(u128, AuditRecord)>, Error> {
     let (at_ms, lineage, seq) = query.below.unwrap_or((u64::MAX, u128::MAX, u64::MAX));
-    let since = days::instant(query.since_ms.unwrap_or_default());
-    let until = days::instant(query.until_ms.unwrap_or(u64::MAX));
-    let (at, lineage) = (days::instant(at_ms), uuid::Uuid::from_u128(lineage));
+    let since = days::to_system_time(query.since_ms.unwrap_or_default());
+    let until = days::to_system_time(query.until_ms.unwrap_or(u64::MAX));
+    let (at, lineage) = (days::to_system_time(at_ms), uuid::Uuid::from_u128(lineage));
     let seq = bigint(seq).unwrap_or(i64::MAX);
     let limit = i64::from(query.limit).min(PAGE_MAX as i64);
     let parameters: [Parameter<'_>; 9] = [
@@ -181,11 +184,11 @@ pub async fn audit(
         (&limit, Type::INT8),
     ];
     let tx = connection.begin(Purpose::Read).await?;
-    let rows = tx.query("audit_page", PAGE, &parameters).await?;
+    let rows = tx.query("audit_page", SELECT_PAGE, &parameters).await?;
     rows.iter().map(record).collect()
 }
 
-const HASH: &str = "\
+const SELECT_HASH: &str = "\
 SELECT hash FROM audit_events WHERE lineage = $1 AND seq = $2 ORDER BY at DESC LIMIT 1";
 
 /// Returns the hash of a record, or `None` if the record does not exist or no longer exists.
@@ -200,7 +203,7 @@ pub async fn hash_of(
     let (lineage, seq) = (uuid::Uuid::from_u128(lineage), bigint(seq)?);
     let parameters: [Parameter<'_>; 2] = [(&lineage, Type::UUID), (&seq, Type::INT8)];
     let tx = connection.begin(Purpose::Read).await?;
-    let rows = tx.query("audit_hash", HASH, &parameters).await?;
+    let rows = tx.query("audit_hash", SELECT_HASH, &parameters).await?;
     let Some(row) = rows.first() else {
         return Ok(None);
     };

@@ -42,7 +42,7 @@ impl std::fmt::Debug for Options {
 /// # Errors
 /// Returns a description of the problem that contains no value of the URL.
 pub fn check_url(url: &str) -> Result<(), Error> {
-    Address::of(url).map(|_| ()).map_err(Error::Url)
+    Address::parse(url).map(|_| ()).map_err(Error::Url)
 }
 
 /// The address and TLS settings of a server.
@@ -50,7 +50,7 @@ pub(super) struct Connector {
     config: tokio_postgres::Config,
     tls: Option<MakeRustlsConnect>,
     /// Hosts, ports and database, for display.
-    pub(super) shown: Arc<str>,
+    pub(super) display_name: Arc<str>,
 }
 
 impl Connector {
@@ -61,12 +61,12 @@ impl Connector {
     pub(super) fn new(url: &str, tls: Option<SslSetting>) -> Result<Self, Error> {
         let Address {
             mut config,
-            shown,
+            display_name,
             tls: url_tls,
             authorities,
             is_local,
             is_socket,
-        } = Address::of(url).map_err(Error::Url)?;
+        } = Address::parse(url).map_err(Error::Url)?;
         let mode = match tls.or(url_tls) {
             // data on a Unix socket does not leave the machine, and Postgres refuses TLS there
             Some(_) if is_socket => SslSetting::Disable,
@@ -83,7 +83,7 @@ impl Connector {
         Ok(Self {
             config,
             tls,
-            shown: shown.into(),
+            display_name: display_name.into(),
         })
     }
 
@@ -112,7 +112,8 @@ impl Connector {
                 connect.connect(&self.config).await
             }
         };
-        let (client, _) = connected.map_err(|error| Error::connecting(&self.shown, error))?;
+        let (client, _) =
+            connected.map_err(|error| Error::from_connect_error(&self.display_name, error))?;
         Ok(client)
     }
 }

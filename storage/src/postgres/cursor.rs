@@ -21,7 +21,7 @@ pub fn events_key(stream: StreamId) -> String {
     format!("events:{stream}")
 }
 
-/// Returns the cursor key for the latest states that come from a stream.
+/// Returns the key of the cursor that tracks how far a stream is reflected in `agent_latest`.
 pub fn latest_key(stream: StreamId) -> String {
     format!("latest:{stream}")
 }

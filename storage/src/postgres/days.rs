@@ -1,15 +1,15 @@
-//! Converts between times and the days and timestamps in the tables.
+//! Converts between milliseconds since 1970 and the calendar days and timestamps that the tables use.
 //!
 //! All of them are in UTC, regardless of the time zone of the server, the database or the session.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Milliseconds of a day. Computers count UTC without leap seconds.
+/// Length of a day in milliseconds. Unix time has no leap seconds.
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The last millisecond that can be formatted: the end of the year 9999.
-const TEXT_MS_MAX: u64 = 253_402_300_799_999;
+const TIMESTAMP_MS_MAX: u64 = 253_402_300_799_999;
 
 /// A day, counted from 1970-01-01.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ impl Day {
     }
 
     /// Returns the year, month and day of the Gregorian calendar.
-    fn civil(self) -> (u64, u64, u64) {
+    fn to_gregorian(self) -> (u64, u64, u64) {
         // count from 0000-03-01 in eras of 400 years, so that the leap day is the last day of a year
         let days = self.0.saturating_add(719_468);
         let (era, day) = (days / 146_097, days % 146_097);
@@ -54,7 +54,7 @@ impl Day {
 
     /// Returns the name of the day's partition.
     pub fn partition(self) -> String {
-        let (year, month, day) = self.civil();
+        let (year, month, day) = self.to_gregorian();
         format!("agent_status_history_{year:04}{month:02}{day:02}")
     }
 }
@@ -62,27 +62,27 @@ impl Day {
 /// Formats the day as `2026-11-26`.
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (year, month, day) = self.civil();
+        let (year, month, day) = self.to_gregorian();
         write!(f, "{year:04}-{month:02}-{day:02}")
     }
 }
 
 /// Formats a time as RFC 3339 in UTC with milliseconds. Times after the year 9999 are shown as its end.
 pub fn text(at_ms: u64) -> String {
-    let at_ms = at_ms.min(TEXT_MS_MAX);
+    let at_ms = at_ms.min(TIMESTAMP_MS_MAX);
     let (day, ms) = (Day::of(at_ms), at_ms % DAY_MS);
     let (seconds, ms) = (ms / 1000, ms % 1000);
     let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     format!("{day}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-/// Converts a time to a parameter. Times after the year 9999 are clamped, because Postgres timestamps end in the year
-/// 294276.
-pub(super) fn instant(at_ms: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(at_ms.min(TEXT_MS_MAX))
+/// Converts milliseconds since 1970 to a query parameter. Times after the year 9999 are clamped, because Postgres
+/// timestamps end in the year 294276.
+pub(super) fn to_system_time(at_ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(at_ms.min(TIMESTAMP_MS_MAX))
 }
 
-/// Converts a time from a row. Times before 1970 become 0.
+/// Converts a timestamp from a row to milliseconds since 1970. Times before 1970 become 0.
 pub(super) fn millis(at: SystemTime) -> u64 {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
@@ -122,10 +122,10 @@ mod tests {
 
     #[test]
     fn times_are_converted_back_unchanged() {
-        for at_ms in [0, 1, 1_764_201_599_999, TEXT_MS_MAX] {
-            assert_eq!(millis(instant(at_ms)), at_ms);
+        for at_ms in [0, 1, 1_764_201_599_999, TIMESTAMP_MS_MAX] {
+            assert_eq!(millis(to_system_time(at_ms)), at_ms);
         }
-        assert_eq!(millis(instant(u64::MAX)), TEXT_MS_MAX);
+        assert_eq!(millis(to_system_time(u64::MAX)), TIMESTAMP_MS_MAX);
         assert_eq!(millis(UNIX_EPOCH - Duration::from_secs(1)), 0);
     }
 }

@@ -1,6 +1,6 @@
-//! Writes the documents that events refer to.
+//! Writes documents: large bodies, such as configurations, that are stored once and that events refer to by hash.
 //!
-//! They are written before the events, in a transaction of their own. A document without an event does no harm and
+//! Documents are written before the events, in a transaction of their own. A document without an event does no harm and
 //! expires like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +12,15 @@ use super::jsonb::Jsonb;
 use super::rows::{Parameter, get};
 use super::storable::{escaped, storable};
 use super::{Error, PooledConnection, Purpose};
-use crate::history::event::{Document, Spooled};
+use crate::history::event::{Document, SpooledEvent};
 use ampora_raft::ids::BodyHash;
 
 /// Selects which documents exist.
-const EXISTING: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";
+const SELECT_EXISTING: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";
 
 /// Extends the lifetime of documents that newer events refer to, at most once a day each. Rows are locked in the
 /// order of the hash, which prevents deadlocks between writers.
-const TOUCH: &str = "\
+const EXTEND_LIFETIME: &str = "\
 UPDATE history_documents AS d SET last_at = x.at
 FROM (SELECT d.hash, x.at FROM history_documents AS d
       JOIN unnest($1, $2) AS x (hash, at) USING (hash)
@@ -35,7 +35,7 @@ ON CONFLICT (hash) DO NOTHING";
 /// Writes missing documents, and records when each one was last referred to.
 pub(super) async fn put(
     connection: &mut PooledConnection,
-    events: &[Spooled],
+    events: &[SpooledEvent],
     documents: &[Document],
 ) -> Result<(), Error> {
     let mut last_referenced = BTreeMap::<BodyHash, u64>::new();
@@ -56,11 +56,13 @@ pub(super) async fn put(
     let hashes: Vec<&[u8]> = last_referenced.keys().map(|hash| &hash.0[..]).collect();
     let times: Vec<_> = last_referenced
         .values()
-        .map(|at| days::instant(*at))
+        .map(|at| days::to_system_time(*at))
         .collect();
     let tx = connection.begin(Purpose::Write).await?;
     let parameters: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
-    let rows = tx.query("documents_known", EXISTING, &parameters).await?;
+    let rows = tx
+        .query("documents_known", SELECT_EXISTING, &parameters)
+        .await?;
     let existing = rows.iter().map(|row| get(row, 0));
     let existing = existing.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
     if !existing.is_empty() {
@@ -68,7 +70,8 @@ pub(super) async fn put(
             (&hashes, Type::BYTEA_ARRAY),
             (&times, Type::TIMESTAMPTZ_ARRAY),
         ];
-        tx.execute("documents_named", TOUCH, &touched).await?;
+        tx.execute("documents_named", EXTEND_LIFETIME, &touched)
+            .await?;
     }
     tx.commit().await?;
     let missing: Vec<&Document> = documents
@@ -89,7 +92,7 @@ async fn insert_all(
     let rows: Vec<_> = rows.collect();
     match insert(connection, &rows, last_referenced).await {
         Err(error) if error.is_about_data() => {}
-        done => return done,
+        result => return result,
     }
     for (document, body) in rows {
         match insert(connection, &[(document, body)], last_referenced).await {
@@ -97,7 +100,7 @@ async fn insert_all(
                 let body = escaped(&document.body, None).into();
                 insert(connection, &[(document, body)], last_referenced).await?;
             }
-            done => done?,
+            result => result?,
         }
     }
     Ok(())
@@ -121,7 +124,7 @@ async fn insert(
             .get(&document.hash)
             .copied()
             .unwrap_or_default();
-        times.push(days::instant(at_ms));
+        times.push(days::to_system_time(at_ms));
     }
     let parameters: [Parameter<'_>; 3] = [
         (&hashes, Type::BYTEA_ARRAY),

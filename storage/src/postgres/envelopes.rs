@@ -1,6 +1,7 @@
 //! Writes finished deliveries to `dispatch_envelopes` and reads them.
 //!
-//! Dispatch, agent and queueing time identify a row.
+//! A delivery is an operator's instruction (a *dispatch*) for one agent. A row is identified by the dispatch, the agent
+//! and the time at which the delivery was queued.
 
 use std::time::SystemTime;
 
@@ -16,7 +17,7 @@ use crate::history::query::PAGE_MAX;
 
 /// A finished delivery. Times are wall times in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Envelope {
+pub struct FinishedDelivery {
     /// The dispatch.
     pub dispatch: DispatchId,
     /// The agent.
@@ -44,13 +45,14 @@ pub struct Envelope {
 /// Writes finished deliveries of a lineage and moves its cursor. The caller defines what the cursor counts.
 ///
 /// # Errors
-/// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::SetBack`]. Some rows may have been written then,
-/// but the cursor has not moved.
+/// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::CursorMovedBack`].
+///
+/// Some rows may have been written then, but the cursor has not moved.
 pub async fn write_envelopes(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     cursor_move: CursorMove,
-    envelopes: &[Envelope],
+    envelopes: &[FinishedDelivery],
 ) -> Result<(), Error> {
     let lineage = lease_fence.lineage;
     let rows: Vec<_> = envelopes
@@ -58,12 +60,12 @@ pub async fn write_envelopes(
         .map(|delivery| (lineage, delivery.clone()))
         .collect();
     let key = cursor::dispatch_key(lineage);
-    put::<Envelopes>(connection, lease_fence, (&key, cursor_move), &rows).await
+    put::<DeliveryColumns>(connection, lease_fence, (&key, cursor_move), &rows).await
 }
 
 /// The columns of the rows to write.
 #[derive(Default)]
-struct Envelopes {
+struct DeliveryColumns {
     dispatches: Vec<i64>,
     agents: Vec<InstanceUid>,
     queued: Vec<SystemTime>,
@@ -77,8 +79,8 @@ struct Envelopes {
     hashes: Vec<Option<Vec<u8>>>,
 }
 
-impl Columns for Envelopes {
-    type Row = (u128, Envelope);
+impl Columns for DeliveryColumns {
+    type Row = (u128, FinishedDelivery);
 
     const NAME: &'static str = "envelopes";
 
@@ -88,12 +90,14 @@ INSERT INTO dispatch_envelopes (dispatch_id, instance_uid, queued_at, lineage, a
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) AS x ORDER BY 1, 2, 3
 ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
 
-    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
+    fn from_rows(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
         let mut columns = Self::default();
         for (lineage, delivery) in rows {
             columns.dispatches.push(bigint(delivery.dispatch.0)?);
             columns.agents.push(delivery.agent);
-            columns.queued.push(days::instant(delivery.queued_ms));
+            columns
+                .queued
+                .push(days::to_system_time(delivery.queued_ms));
             columns.lineages.push(uuid::Uuid::from_u128(*lineage));
             let texts = [&delivery.action, &delivery.created_by, &delivery.state];
             for (column, text) in columns.texts.iter_mut().zip(texts) {
@@ -105,8 +109,12 @@ ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
                     .as_ref()
                     .map(|text| encoding.text(text).into_owned()),
             );
-            columns.sent.push(delivery.sent_ms.map(days::instant));
-            columns.finished.push(days::instant(delivery.finished_ms));
+            columns
+                .sent
+                .push(delivery.sent_ms.map(days::to_system_time));
+            columns
+                .finished
+                .push(days::to_system_time(delivery.finished_ms));
             columns
                 .nodes
                 .push(delivery.sent_by.map(|(node, _)| node.0.cast_signed()));
@@ -139,7 +147,7 @@ ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
     }
 }
 
-const PAGE: &str = "\
+const SELECT_PAGE: &str = "\
 SELECT dispatch_id, instance_uid, action, created_by, state, error, queued_at, sent_at, finished_at, node_id, fence,
        config_hash
 FROM dispatch_envelopes
@@ -156,9 +164,9 @@ pub async fn envelopes(
     agent: InstanceUid,
     below: Option<(u64, DispatchId)>,
     limit: u16,
-) -> Result<Vec<Envelope>, Error> {
+) -> Result<Vec<FinishedDelivery>, Error> {
     let (finished_ms, dispatch) = below.unwrap_or((u64::MAX, DispatchId(u64::MAX)));
-    let finished = days::instant(finished_ms);
+    let finished = days::to_system_time(finished_ms);
     let dispatch = bigint(dispatch.0).unwrap_or(i64::MAX);
     let limit = i64::from(limit).min(PAGE_MAX as i64);
     let parameters: [Parameter<'_>; 4] = [
@@ -168,11 +176,11 @@ pub async fn envelopes(
         (&limit, Type::INT8),
     ];
     let tx = connection.begin(Purpose::Read).await?;
-    let rows = tx.query("envelopes_page", PAGE, &parameters).await?;
-    rows.iter().map(envelope).collect()
+    let rows = tx.query("envelopes_page", SELECT_PAGE, &parameters).await?;
+    rows.iter().map(delivery_from_row).collect()
 }
 
-fn envelope(row: &Row) -> Result<Envelope, Error> {
+fn delivery_from_row(row: &Row) -> Result<FinishedDelivery, Error> {
     let number = |at: usize| get::<i64>(row, at).map(i64::cast_unsigned);
     let node: Option<i64> = get(row, 9)?;
     let fence: Option<i64> = get(row, 10)?;
@@ -180,7 +188,7 @@ fn envelope(row: &Row) -> Result<Envelope, Error> {
         |node: i64, fence: i64| (NodeId(node.cast_unsigned()), Fence(fence.cast_unsigned()));
     let hash: Option<&[u8]> = get(row, 11)?;
     let hash = hash.and_then(|bytes| bytes.try_into().ok());
-    Ok(Envelope {
+    Ok(FinishedDelivery {
         dispatch: DispatchId(number(0)?),
         agent: get(row, 1)?,
         action: get(row, 2)?,

@@ -24,7 +24,7 @@ pub enum Error {
     TlsSettings(#[source] rustls::Error),
     /// The server does not respond, or the connection was lost.
     #[error("Postgres at {server} is unavailable")]
-    Away {
+    Unavailable {
         /// The server.
         server: String,
         /// The cause.
@@ -76,13 +76,13 @@ pub enum Error {
     },
     /// A result or a parameter had an unexpected type.
     #[error("the query {name} does not fit the schema")]
-    Misfit {
+    TypeMismatch {
         /// The name of the query.
         name: &'static str,
         /// The cause.
         source: tokio_postgres::Error,
     },
-    /// A query returned no row although it always has one.
+    /// A query that should always return a row returned none.
     #[error("the query {name} returned no row")]
     Empty {
         /// The name of the query.
@@ -113,7 +113,7 @@ pub enum Error {
         "Postgres at {server} is behind a pooler in transaction mode, through which a migration cannot hold its lock: \
          run `ampora migrate` with a `postgres.url` that leads to the server itself"
     )]
-    Pooled {
+    BehindPooler {
         /// The server.
         server: String,
     },
@@ -133,7 +133,7 @@ pub enum Error {
     },
     /// A cursor moved back, because the database was replaced by an older copy. Nothing was changed.
     #[error("Postgres was reset to an older state: `{cursor}` is at {found}, it was at {known}")]
-    SetBack {
+    CursorMovedBack {
         /// The key of the cursor.
         cursor: String,
         /// The previous position.
@@ -141,7 +141,7 @@ pub enum Error {
         /// The current position.
         found: u64,
     },
-    /// The lease is now held under a newer fence. Nothing was changed.
+    /// The lease has a newer holder, which has a higher fence. Nothing was changed.
     #[error("the lease `{name}` is held under a newer fence than {fence}")]
     StaleFence {
         /// The name of the lease.
@@ -162,7 +162,7 @@ impl Error {
     /// busy or being replaced.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Away { .. }
+            Self::Unavailable { .. }
             | Self::Timeout { .. }
             | Self::Full { .. }
             | Self::Migrating { .. } => true,
@@ -175,11 +175,11 @@ impl Error {
             | Self::Empty { .. }
             | Self::SchemaNewer { .. }
             | Self::SchemaOlder { .. }
-            | Self::Pooled { .. }
+            | Self::BehindPooler { .. }
             | Self::Migration { .. }
-            | Self::Misfit { .. }
+            | Self::TypeMismatch { .. }
             | Self::StaleFence { .. }
-            | Self::SetBack { .. }
+            | Self::CursorMovedBack { .. }
             | Self::NoPartition
             | Self::Number(_) => false,
         }
@@ -187,15 +187,15 @@ impl Error {
 
     /// Returns the error with all its causes in one line.
     pub fn reason(&self) -> String {
-        chain(self)
+        format_with_causes(self)
     }
 
     /// Converts an error of a connection attempt.
-    pub(super) fn connecting(server: &str, error: tokio_postgres::Error) -> Self {
+    pub(super) fn from_connect_error(server: &str, error: tokio_postgres::Error) -> Self {
         let server = server.to_owned();
         if let Some(server_error) = error.as_db_error() {
             if is_transient_state(server_error.code()) {
-                return Self::Away {
+                return Self::Unavailable {
                     server,
                     source: error,
                 };
@@ -215,9 +215,9 @@ impl Error {
             // the second one occurs if the URL lacks a required password
             "authentication error" | "invalid configuration" => Self::Refused {
                 server,
-                server_error: chain(&error),
+                server_error: format_with_causes(&error),
             },
-            _ => Self::Away {
+            _ => Self::Unavailable {
                 server,
                 source: error,
             },
@@ -225,7 +225,11 @@ impl Error {
     }
 
     /// Converts an error of a query.
-    pub(super) fn querying(name: &'static str, server: &str, error: tokio_postgres::Error) -> Self {
+    pub(super) fn from_query_error(
+        name: &'static str,
+        server: &str,
+        error: tokio_postgres::Error,
+    ) -> Self {
         if let Some(server_error) = error.as_db_error() {
             let code = server_error.code().clone();
             let server_error = format_server_error(server_error);
@@ -237,12 +241,12 @@ impl Error {
         }
         let text = error.to_string();
         if text.starts_with("error communicating") || error.is_closed() {
-            return Self::Away {
+            return Self::Unavailable {
                 server: server.to_owned(),
                 source: error,
             };
         }
-        Self::Misfit {
+        Self::TypeMismatch {
             name,
             source: error,
         }
@@ -251,7 +255,7 @@ impl Error {
     /// Returns whether the connection must be closed after this error.
     pub(super) fn ends_connection(&self) -> bool {
         match self {
-            Self::Away { .. } | Self::Timeout { .. } | Self::Misfit { .. } => true,
+            Self::Unavailable { .. } | Self::Timeout { .. } | Self::TypeMismatch { .. } => true,
             // a primary that became a replica still responds, but rejects all writes
             Self::Query { code, .. } => {
                 *code == SqlState::READ_ONLY_SQL_TRANSACTION || code.code().starts_with("57P")
@@ -264,12 +268,12 @@ impl Error {
             | Self::Empty { .. }
             | Self::SchemaNewer { .. }
             | Self::SchemaOlder { .. }
-            | Self::Pooled { .. }
+            | Self::BehindPooler { .. }
             | Self::Migration { .. }
             | Self::Migrating { .. }
             | Self::Full { .. }
             | Self::StaleFence { .. }
-            | Self::SetBack { .. }
+            | Self::CursorMovedBack { .. }
             | Self::NoPartition
             | Self::Number(_) => false,
         }
@@ -301,9 +305,9 @@ fn format_server_error(error: &DbError) -> String {
     text.replace('\n', " ")
 }
 
-fn chain(error: &dyn std::error::Error) -> String {
+fn format_with_causes(error: &dyn std::error::Error) -> String {
     match error.source() {
-        Some(source) => format!("{error}: {}", chain(source)),
+        Some(source) => format!("{error}: {}", format_with_causes(source)),
         None => error.to_string(),
     }
 }

@@ -1,7 +1,7 @@
 //! Writes the events of a stream to `agent_status_history`: one transaction for each batch, exactly once.
 //!
 //! ```text
-//! lock the cursor ─▶ skip what it has ─▶ binary COPY ─▶ move the cursor ─▶ commit
+//! lock the cursor ─▶ skip stored events ─▶ binary COPY ─▶ move the cursor ─▶ commit
 //! ```
 //! If the result of a transaction is unknown, the caller reads the cursor before it continues.
 
@@ -19,7 +19,7 @@ use super::partitions::{self, AHEAD_DAYS, Partitions, UTC_SETTINGS};
 use super::pool::CopyRow;
 use super::repair::BatchBodies;
 use super::{Error, PooledConnection, Purpose, Transaction, cursor, documents};
-use crate::history::event::Spooled;
+use crate::history::event::SpooledEvent;
 use crate::history::export::Batch;
 use crate::history::spool::Stream;
 
@@ -51,8 +51,8 @@ enum ExportAttempt {
 /// Writes the events of a batch after the cursor, with the documents that they refer to. Returns the new cursor.
 ///
 /// Missing partitions are created for the last `kept_days` days. Events of other days, or of days whose partition
-/// cannot be created, go to the nearest partition and keep their own time in the body. `lineage` is the number of the
-/// cluster, see [`super::lineage::number`].
+/// cannot be created, go to the nearest partition and keep their own time in the body. `lineage` is the number that
+/// this database has assigned to the cluster, see [`super::lineage::number`].
 ///
 /// # Errors
 /// Fails if a query fails. The batch was then written completely or not at all.
@@ -66,7 +66,7 @@ pub async fn write_events(
     let mut bodies = BatchBodies::of(batch.events);
     let mut create_within_days = Some(kept_days);
     loop {
-        match attempt(connection, batch, &bodies, create_within_days, lineage).await {
+        match try_write(connection, batch, &bodies, create_within_days, lineage).await {
             Ok(ExportAttempt::Written(seq)) => return Ok(seq),
             Ok(ExportAttempt::MissingPartitions(days)) => {
                 create_within_days = None;
@@ -85,7 +85,7 @@ pub async fn write_events(
     }
 }
 
-async fn attempt(
+async fn try_write(
     connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
@@ -103,30 +103,38 @@ async fn attempt(
     let first = batch
         .events
         .partition_point(|spooled| spooled.seq <= position);
-    let spans = Partitions::read(&tx).await?;
+    let existing_partitions = Partitions::read(&tx).await?;
     if let Some(kept_days) = create_within_days {
-        let missing = missing_days(&spans, &batch.events[first..], kept_days);
+        let missing = missing_days(&existing_partitions, &batch.events[first..], kept_days);
         if !missing.is_empty() {
             return Ok(ExportAttempt::MissingPartitions(missing));
         }
     }
-    copy(&tx, batch, first, &spans, bodies).await?;
+    copy(&tx, batch, first, &existing_partitions, bodies).await?;
     cursor::advance(&tx, &key, batch.upto, Some(lineage)).await?;
     tx.commit().await?;
     Ok(ExportAttempt::Written(batch.upto))
 }
 
-/// Returns the days of `events` that need a partition, within the retention and the days ahead, by the database
-/// server's time.
-fn missing_days(spans: &Partitions, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
-    let today = Day::of(spans.now_ms);
+/// Returns the days of `events` that have no partition yet.
+///
+/// Only days from the start of the retention period to `AHEAD_DAYS` after today count. The database server's clock
+/// defines today.
+fn missing_days(
+    existing_partitions: &Partitions,
+    events: &[SpooledEvent],
+    kept_days: u64,
+) -> BTreeSet<Day> {
+    let today = Day::of(existing_partitions.now_ms);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
     let times = events.iter().map(|spooled| spooled.event.at_ms);
     // if there is no partition at all, create one for today, which also takes events of other days
-    let now_ms = spans.is_empty().then_some(spans.now_ms);
+    let now_ms = existing_partitions
+        .is_empty()
+        .then_some(existing_partitions.now_ms);
     times
         .chain(now_ms)
-        .filter(|at| !spans.has(*at))
+        .filter(|at| !existing_partitions.accepts_time(*at))
         .map(Day::of)
         .filter(|day| (oldest..=newest).contains(day))
         .collect()
@@ -148,13 +156,13 @@ struct ExportRow<'a> {
 impl<'a> ExportRow<'a> {
     fn of(
         stream: Stream,
-        spooled: &'a Spooled,
-        placed_ms: u64,
+        spooled: &'a SpooledEvent,
+        row_time_ms: u64,
         body: Cow<'a, str>,
     ) -> Result<Self, Error> {
         let event = &spooled.event;
         Ok(Self {
-            at: days::instant(placed_ms),
+            at: days::to_system_time(row_time_ms),
             stream: uuid::Uuid::from_u128(stream.id.0),
             seq: bigint(spooled.seq)?,
             node: stream.node.0.cast_signed(),
@@ -187,16 +195,16 @@ async fn copy(
     tx: &Transaction<'_>,
     batch: &Batch<'_>,
     first: usize,
-    spans: &Partitions,
+    existing_partitions: &Partitions,
     bodies: &BatchBodies<'_>,
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first);
     for (at, spooled) in batch.events.iter().enumerate().skip(first) {
-        let placed_ms = spans
+        let row_time_ms = existing_partitions
             .clamp_time(spooled.event.at_ms)
             .ok_or(Error::NoPartition)?;
-        let body = bodies.body(at, placed_ms);
-        rows.push(ExportRow::of(batch.stream, spooled, placed_ms, body)?);
+        let body = bodies.body(at, row_time_ms);
+        rows.push(ExportRow::of(batch.stream, spooled, row_time_ms, body)?);
     }
     tx.copy("events", COPY, &TYPES, &rows).await?;
     Ok(())

@@ -1,9 +1,10 @@
 //! Writes `agent_latest`: the newest event of each kind of every agent, independent of the order in which nodes
 //! write.
 //!
-//! Events are compared by fence, then time, number and stream. An event with a higher fence is newer, regardless of
-//! the wall clocks of the nodes. Each cluster numbers its own fences, so the number of the cluster is compared first:
-//! events of a new cluster are newer than those of its predecessor.
+//! Events are compared by fence, then time, sequence number and stream. The fence is a number that grows whenever an
+//! agent gets a new owner. An event with a higher fence is newer, regardless of the wall clocks of the nodes. Each
+//! cluster numbers its own fences, so the number of the cluster is compared first: events of a new cluster are newer
+//! than those of its predecessor.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +15,7 @@ use super::jsonb::Jsonb;
 use super::repair::BatchBodies;
 use super::rows::Parameter;
 use super::{Error, PooledConnection, Purpose, cursor, days};
-use crate::history::event::{EventKind, Spooled};
+use crate::history::event::{EventKind, SpooledEvent};
 use crate::history::export::Batch;
 use ampora_raft::ids::{Fence, InstanceUid};
 
@@ -39,7 +40,7 @@ ON CONFLICT (instance_uid) DO UPDATE SET (at, node_id, kind, state, document) = 
 /// The rank of an event among those of one agent in a batch, see the module documentation.
 type EventRank = (Fence, u64, u64);
 
-fn rank(spooled: &Spooled) -> EventRank {
+fn rank(spooled: &SpooledEvent) -> EventRank {
     (spooled.event.fence, spooled.event.at_ms, spooled.seq)
 }
 
@@ -55,14 +56,14 @@ pub async fn write_latest(
 ) -> Result<u64, Error> {
     let mut bodies = BatchBodies::of(batch.events);
     loop {
-        match attempt(connection, batch, &bodies, lineage).await {
+        match try_write(connection, batch, &bodies, lineage).await {
             Ok(seq) => return Ok(seq),
             Err(error) => bodies.repair(connection, error).await?,
         }
     }
 }
 
-async fn attempt(
+async fn try_write(
     connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
@@ -123,7 +124,7 @@ impl<'a> Rows<'a> {
             let configuration = kinds.get(&EventKind::EffectiveConfig);
             let document = configuration.and_then(|at| events[*at].event.document.as_ref());
             rows.agents.push(*agent);
-            rows.at.push(days::instant(newest.at_ms));
+            rows.at.push(days::to_system_time(newest.at_ms));
             rows.nodes.push(node.0.cast_signed());
             rows.kinds.push(newest.kind.as_str());
             rows.states

@@ -1,5 +1,6 @@
-//! Checks the fence of a lease in the transaction that writes, so that two holders never write at the same time,
-//! regardless of their clocks.
+//! Checks the fence of a lease in the transaction that writes, so that two holders never write at the same time.
+//!
+//! The fence is a number that grows with each new holder of the lease, so the check does not depend on clocks.
 
 use tokio_postgres::types::Type;
 
@@ -7,7 +8,7 @@ use super::data_errors::bigint;
 use super::rows::Parameter;
 use super::{Error, Transaction};
 
-/// The lease under which a duty writes.
+/// Identifies the lease, and its holder, under which a background task writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseFence {
     /// The lineage of the cluster. Fences of different lineages cannot be compared.

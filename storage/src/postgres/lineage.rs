@@ -1,6 +1,7 @@
 //! Numbers the clusters that have written to a database.
 //!
-//! Postgres assigns the numbers, because fences and clocks of different clusters cannot be compared.
+//! A cluster is identified by its *lineage*, a random ID that changes when the cluster is restored. Fences and clocks
+//! of different clusters cannot be compared, so these numbers determine which events are newer.
 
 use sha2::{Digest, Sha256};
 use tokio_postgres::types::Type;
@@ -72,13 +73,13 @@ mod tests {
     #[test]
     fn each_reset_results_in_a_new_lineage() {
         assert_eq!(lineage_after_resets(7, 0), 7);
-        let all = [
+        let lineages = [
             lineage_after_resets(7, 0),
             lineage_after_resets(7, 1),
             lineage_after_resets(7, 2),
             lineage_after_resets(8, 1),
         ];
-        let distinct: std::collections::BTreeSet<_> = all.into();
+        let distinct: std::collections::BTreeSet<_> = lineages.into();
         assert_eq!(distinct.len(), 4);
     }
 }

@@ -1,7 +1,7 @@
 //! History in Postgres: connections, the schema, and the queries that write and read events.
 //!
 //! ```text
-//! Options ─▶ Postgres ─┬─ primary() ─▶ Connection ─▶ Transaction ─▶ queries, each observed
+//! Options ─▶ Postgres ─┬─ primary() ─▶ Connection ─▶ Transaction ─▶ timed queries
 //!                      ├─ reader()  ─▶ the same, on the replica if that is up to date
 //!                      ├─ check_replica() ─▶ checks the state of the replica
 //!                      └─ migrate(), check() ─▶ the schema
@@ -69,6 +69,6 @@ pub trait Observer: Send + Sync + 'static {
     /// Returns a monotonic time.
     fn now(&self) -> Duration;
 
-    /// Called when a query has ended, successfully or not. The number of different names is small.
+    /// Called when a query has ended, successfully or not. There are few distinct names, so `name` can label a metric.
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64);
 }

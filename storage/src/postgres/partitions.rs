@@ -18,11 +18,11 @@ pub const AHEAD_DAYS: u64 = 7;
 pub const CREATED_MAX: usize = 400;
 
 /// Key of the advisory lock that a transaction holds while it creates a partition.
-const LOCK: i64 = 0x616d_706f_7261_0070;
+const ADVISORY_LOCK_KEY: i64 = 0x616d_706f_7261_0070;
 
 /// Returns the database server's time and the bounds of all attached partitions. If there is none, the result is one
 /// row without a name. A missing bound means that the partition is open at that end.
-const BOUNDS: &str = "\
+const SELECT_BOUNDS: &str = "\
 SELECT now(), name, bound = 'DEFAULT',
        (regexp_match(bound, 'FROM \\(''([^'']*)''\\)'))[1]::timestamptz AS from_at,
        (regexp_match(bound, 'TO \\(''([^'']*)''\\)'))[1]::timestamptz
@@ -36,7 +36,7 @@ ORDER BY from_at NULLS FIRST";
 pub(super) const UTC_SETTINGS: &str =
     "SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, YMD'";
 
-/// Time limit for a table lock, because other queries queue behind the request.
+/// Limits the wait for a table lock, because other queries are blocked while the lock request waits.
 const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '500ms'";
 
 /// A partition, from its first millisecond (inclusive) to its end (exclusive).
@@ -70,7 +70,7 @@ impl Partitions {
     /// locked against changes.
     pub(super) async fn read(tx: &Transaction<'_>) -> Result<Self, Error> {
         let mut partitions = Self::default();
-        for row in tx.query("partitions", BOUNDS, &[]).await? {
+        for row in tx.query("partitions", SELECT_BOUNDS, &[]).await? {
             partitions.now_ms = days::millis(get(&row, 0)?);
             let Some(name) = get(&row, 1)? else {
                 continue;
@@ -99,7 +99,7 @@ impl Partitions {
     }
 
     /// Returns whether a partition accepts rows with this time.
-    pub(super) fn has(&self, at_ms: u64) -> bool {
+    pub(super) fn accepts_time(&self, at_ms: u64) -> bool {
         self.has_default || self.clamp_time(at_ms) == Some(at_ms)
     }
 
@@ -170,13 +170,13 @@ pub(super) async fn ensure(
 }
 
 async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool, Error> {
-    let tx = connection.begin(Purpose::Upkeep).await?;
+    let tx = connection.begin(Purpose::Maintenance).await?;
     tx.batch("settings", UTC_SETTINGS).await?;
     if Partitions::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
     let lock = "SELECT pg_advisory_xact_lock($1)";
-    tx.query("partition_lock", lock, &[(&LOCK, Type::INT8)])
+    tx.query("partition_lock", lock, &[(&ADVISORY_LOCK_KEY, Type::INT8)])
         .await?;
     // another node may have created it while this one waited for the lock
     if Partitions::read(&tx).await?.overlaps(day) {
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn rows_go_to_the_nearest_partition() {
         let gap = spans(&[(100, 200), (200, 300), (400, 500)]);
-        for (at, place) in [
+        for (at, expected_ms) in [
             (0, 100),
             (100, 100),
             (199, 199),
@@ -236,8 +236,8 @@ mod tests {
             (500, 499),
             (u64::MAX, 499),
         ] {
-            assert_eq!(gap.clamp_time(at), Some(place), "{at}");
-            assert_eq!(gap.has(at), at == place, "{at}");
+            assert_eq!(gap.clamp_time(at), Some(expected_ms), "{at}");
+            assert_eq!(gap.accepts_time(at), at == expected_ms, "{at}");
         }
         assert_eq!(spans(&[]).clamp_time(7), None);
         assert_eq!(spans(&[(0, u64::MAX)]).clamp_time(7), Some(7));
@@ -246,7 +246,7 @@ mod tests {
             ..spans(&[])
         };
         assert_eq!(default.clamp_time(7), Some(7));
-        assert!(default.has(7));
+        assert!(default.accepts_time(7));
     }
 
     #[test]

@@ -23,13 +23,13 @@ const POOL_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for testing a connection before reuse.
 const RECYCLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest time that a caller waits for a connection. A frozen server may leave many old connections, each of which
-/// is tested.
+/// Longest time that a caller waits for a connection. If the server hangs, the pool may test many dead connections in
+/// turn, so a total limit is needed.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much longer the client waits than the server-side timeout, which a frozen server does not enforce.
-const GRACE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// Idle time after which the server ends a transaction, so that a crashed node does not hold locks.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The purpose of a transaction. It determines the time limit of each statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum Purpose {
     Write,
     /// Creates and drops partitions: 120 s per statement, but only 2 s for a lock, because other queries queue behind
     /// it.
-    Upkeep,
+    Maintenance,
 }
 
 impl Purpose {
@@ -49,19 +49,19 @@ impl Purpose {
         Duration::from_secs(match self {
             Self::Read => 10,
             Self::Write => 30,
-            Self::Upkeep => 120,
+            Self::Maintenance => 120,
         })
     }
 
     fn lock_limit(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Read | Self::Upkeep => 2,
+            Self::Read | Self::Maintenance => 2,
             Self::Write => 10,
         })
     }
 }
 
-/// Numbers of connections for metrics.
+/// Connection counts, which are exported as metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStatus {
     /// Open and unused connections.
@@ -89,9 +89,12 @@ pub struct Postgres {
 
 impl std::fmt::Debug for Postgres {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let replica = self.replica.as_ref().map(|server| &server.connector.shown);
+        let replica = self
+            .replica
+            .as_ref()
+            .map(|server| &server.connector.display_name);
         f.debug_struct("Postgres")
-            .field("primary", &self.primary.connector.shown)
+            .field("primary", &self.primary.connector.display_name)
             .field("replica", &replica)
             .finish_non_exhaustive()
     }
@@ -184,10 +187,10 @@ impl Server {
         Ok(PooledConnection {
             object: Some(object),
             usage: ConnectionUsage {
-                server: Arc::clone(&self.connector.shown),
+                server: Arc::clone(&self.connector.display_name),
                 target: self.target,
                 observer: Arc::clone(&self.observer),
-                running: AtomicUsize::new(0),
+                running_queries: AtomicUsize::new(0),
                 is_broken: AtomicBool::new(false),
             },
         })
@@ -195,18 +198,18 @@ impl Server {
 
     fn timeout_error(&self, within: Duration) -> Error {
         Error::Timeout {
-            server: self.connector.shown.to_string(),
+            server: self.connector.display_name.to_string(),
             what: "connect",
             seconds: within.as_secs(),
         }
     }
 
     fn convert_pool_error(&self, error: PoolError) -> Error {
-        let server = self.connector.shown.to_string();
+        let server = self.connector.display_name.to_string();
         match error {
             PoolError::Timeout(TimeoutType::Create) => self.timeout_error(CONNECT_TIMEOUT),
             PoolError::Timeout(TimeoutType::Recycle) => self.timeout_error(RECYCLE_TIMEOUT),
-            PoolError::Backend(error) => Error::connecting(&server, error),
+            PoolError::Backend(error) => Error::from_connect_error(&server, error),
             PoolError::Timeout(TimeoutType::Wait)
             | PoolError::Closed
             | PoolError::NoRuntimeSpecified
@@ -226,7 +229,7 @@ fn build_pool(connector: &Connector, size: u32) -> Pool {
         .recycle_timeout(Some(RECYCLE_TIMEOUT))
         .runtime(Runtime::Tokio1)
         .build()
-        .expect("a pool with timeouts has a runtime")
+        .expect("the pool should have a runtime for its timeouts")
 }
 
 /// The state of a connection while it is in use.
@@ -236,7 +239,7 @@ struct ConnectionUsage {
     observer: Arc<dyn Observer>,
     /// Queries that have not ended. If it is not zero when the connection is returned, a caller has cancelled a
     /// query.
-    running: AtomicUsize,
+    running_queries: AtomicUsize,
     is_broken: AtomicBool,
 }
 
@@ -247,21 +250,21 @@ impl ConnectionUsage {
         limit: Duration,
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
-        self.running.fetch_add(1, Ordering::Relaxed);
+        self.running_queries.fetch_add(1, Ordering::Relaxed);
         let started = self.observer.now();
-        let result = tokio::time::timeout(limit + GRACE, query).await;
+        let result = tokio::time::timeout(limit + CLIENT_TIMEOUT_MARGIN, query).await;
         let elapsed = self.observer.now().saturating_sub(started);
         self.observer
             .query(name, self.target, elapsed.as_secs_f64());
         let result = match result {
             Ok(result) => {
-                self.running.fetch_sub(1, Ordering::Relaxed);
-                result.map_err(|error| Error::querying(name, &self.server, error))
+                self.running_queries.fetch_sub(1, Ordering::Relaxed);
+                result.map_err(|error| Error::from_query_error(name, &self.server, error))
             }
             Err(_) => Err(Error::Timeout {
                 server: self.server.to_string(),
                 what: name,
-                seconds: (limit + GRACE).as_secs(),
+                seconds: (limit + CLIENT_TIMEOUT_MARGIN).as_secs(),
             }),
         };
         if result.as_ref().is_err_and(Error::ends_connection) {
@@ -289,7 +292,9 @@ impl PooledConnection {
     /// Fails if the server is unavailable or does not respond in time.
     pub async fn begin(&mut self, purpose: Purpose) -> Result<Transaction<'_>, Error> {
         let Self { object, usage } = self;
-        let client: &mut tokio_postgres::Client = object.as_mut().expect("present until drop");
+        let client: &mut tokio_postgres::Client = object
+            .as_mut()
+            .expect("the connection should exist until drop");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
         // after waiting for the lock of a cursor, its new value must be visible, regardless of the database default
@@ -299,14 +304,14 @@ impl PooledConnection {
             .read_only(is_read)
             .start();
         let inner = usage.timed("begin", limit, start).await?;
-        // a pooler would keep session-level timeouts, and prepared statements of the previous client, on an arbitrary
-        // backend
+        // a pooler shares backends between clients, so set timeouts only for this transaction and drop the prepared
+        // statements of the previous client
         let limits = format!(
             "SET LOCAL statement_timeout = {}; SET LOCAL lock_timeout = {}; \
              SET LOCAL idle_in_transaction_session_timeout = {}; DEALLOCATE ALL",
             limit.as_millis(),
             purpose.lock_limit().as_millis(),
-            IDLE_MAX.as_millis(),
+            IDLE_TRANSACTION_TIMEOUT.as_millis(),
         );
         usage
             .timed("limits", limit, inner.batch_execute(&limits))
@@ -329,7 +334,10 @@ impl PooledConnection {
         purpose: Purpose,
         sql: &str,
     ) -> Result<Vec<SimpleQueryMessage>, Error> {
-        let client = self.object.as_ref().expect("present until drop");
+        let client = self
+            .object
+            .as_ref()
+            .expect("the connection should exist until drop");
         let query = client.simple_query(sql);
         self.usage
             .timed(name, purpose.statement_limit(), query)
@@ -339,7 +347,8 @@ impl PooledConnection {
 
 impl Drop for PooledConnection {
     fn drop(&mut self) {
-        let is_reusable = self.usage.running.get_mut() == &0 && !*self.usage.is_broken.get_mut();
+        let is_reusable =
+            self.usage.running_queries.get_mut() == &0 && !*self.usage.is_broken.get_mut();
         if let Some(object) = self.object.take()
             && !is_reusable
         {
@@ -448,5 +457,5 @@ pub(super) fn value<T: FromSqlOwned>(rows: &[Row], name: &'static str) -> Result
         return Err(Error::Empty { name });
     };
     row.try_get(0)
-        .map_err(|source| Error::Misfit { name, source })
+        .map_err(|source| Error::TypeMismatch { name, source })
 }

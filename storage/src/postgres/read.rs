@@ -15,14 +15,15 @@ use super::{Error, PooledConnection, Purpose, days};
 use crate::history::event::{EventKind, StreamId};
 use crate::history::query::{AgentSnapshot, Item, PAGE_MAX, Position, Query};
 
-/// The conditions on `at` alone allow Postgres to skip partitions. The row comparison does not.
-const PAGE: &str = "\
+/// Selects a page of one agent's events. The separate conditions on `at` let Postgres skip partitions, which the row
+/// comparison alone would not.
+const SELECT_PAGE: &str = "\
 SELECT at, stream, seq, node_id, kind, body, fence FROM agent_status_history
 WHERE instance_uid = $1 AND at >= $2 AND at < $3 AND (at, stream, seq) < ($4, $5, $6)
 ORDER BY at DESC, stream DESC, seq DESC LIMIT $7";
 
 /// Reads the newest events of each kind from the index, then merges them.
-const PAGE_OF_KINDS: &str = "\
+const SELECT_PAGE_BY_KINDS: &str = "\
 SELECT h.* FROM unnest($8) AS k (kind) CROSS JOIN LATERAL (
     SELECT at, stream, seq, node_id, kind, body, fence FROM agent_status_history AS h
     WHERE h.instance_uid = $1 AND h.kind = k.kind AND at >= $2 AND at < $3
@@ -43,11 +44,14 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
     let below = query.below.unwrap_or(end);
     let before_ms = query.until_ms.unwrap_or(u64::MAX);
     let before_ms = before_ms.min(below.at_ms.saturating_add(1));
-    let since = days::instant(query.since_ms.unwrap_or_default());
-    let (before, at) = (days::instant(before_ms), days::instant(below.at_ms));
+    let since = days::to_system_time(query.since_ms.unwrap_or_default());
+    let (before, at) = (
+        days::to_system_time(before_ms),
+        days::to_system_time(below.at_ms),
+    );
     let stream = uuid::Uuid::from_u128(below.stream.0);
     let seq = bigint(below.seq).unwrap_or(i64::MAX);
-    // one item more than a page shows whether another page follows
+    // allow one extra item, from which the caller learns whether another page follows
     let limit = i64::from(query.limit).min(PAGE_MAX as i64 + 1);
     let mut kinds: Vec<_> = query.kinds.iter().map(|kind| kind.as_str()).collect();
     kinds.sort_unstable();
@@ -62,10 +66,10 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
         (&limit, Type::INT8),
     ];
     let sql = if kinds.is_empty() {
-        PAGE
+        SELECT_PAGE
     } else {
         parameters.push((&kinds, Type::TEXT_ARRAY));
-        PAGE_OF_KINDS
+        SELECT_PAGE_BY_KINDS
     };
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("history_page", sql, &parameters).await?;
@@ -129,7 +133,7 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u6
 
 /// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
 /// an event, falls back to the event in `agent_latest`, unless that is newer than the requested time.
-const FLEET: &str = "\
+const SELECT_FLEET_AT: &str = "\
 SELECT coalesce(h.at, n.at), coalesce(h.stream, n.stream), coalesce(h.seq, n.seq), coalesce(h.node_id, n.node_id),
        k.kind, coalesce(h.body, n.body), coalesce(h.fence, n.fence), a.instance_uid, coalesce(c.lineage, n.lineage, 0)
 FROM (SELECT instance_uid, state FROM agent_latest WHERE instance_uid > $1 ORDER BY 1 LIMIT $2) AS a
@@ -162,14 +166,14 @@ pub async fn fleet_at(
 ) -> Result<(Vec<AgentSnapshot>, Option<InstanceUid>), Error> {
     let limit = usize::from(limit).min(PAGE_MAX + 1);
     let after = after.unwrap_or(InstanceUid::nil());
-    let (time, rows_max) = (days::instant(time_ms), limit as i64);
+    let (time, rows_max) = (days::to_system_time(time_ms), limit as i64);
     let parameters: [Parameter<'_>; 3] = [
         (&after, Type::UUID),
         (&rows_max, Type::INT8),
         (&time, Type::TIMESTAMPTZ),
     ];
     let tx = connection.begin(Purpose::Read).await?;
-    let rows = tx.query("fleet_at", FLEET, &parameters).await?;
+    let rows = tx.query("fleet_at", SELECT_FLEET_AT, &parameters).await?;
     let mut fleet = BTreeMap::<InstanceUid, Vec<(i64, Item)>>::new();
     for row in &rows {
         let events = fleet.entry(get(row, 7)?).or_default();

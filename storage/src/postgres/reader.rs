@@ -124,7 +124,7 @@ impl Postgres {
         let new_state = check.evaluate(now, primary, replica_position);
         if new_state != check.replica {
             tracing::info!(
-                replica = %replica.connector.shown,
+                replica = %replica.connector.display_name,
                 before = ?check.replica,
                 after = ?new_state,
                 "the state of the replica in `postgres.read_url` has changed"
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_primary_is_not_lag_but_a_stopped_replay_is() {
+    fn a_replica_lags_when_replay_stops_but_not_when_the_primary_is_idle() {
         let mut check = ReplicaCheck::default();
         for minute in 0..10 {
             let new_state = check.evaluate(

@@ -1,4 +1,4 @@
-//! Recovers from event bodies that the server rejects although they look storable.
+//! Handles event bodies that Postgres rejects although they passed the client's checks.
 //!
 //! A database may have another encoding, another version or limits of its own. The rejected body is located by
 //! bisection and escaped, so that the batch is still written with all its rows.
@@ -11,20 +11,20 @@ use super::days;
 use super::jsonb::Jsonb;
 use super::storable::{escaped, storable, with_time};
 use super::{Error, PooledConnection, Purpose};
-use crate::history::event::Spooled;
+use crate::history::event::SpooledEvent;
 
-/// Maximum number of bodies of a batch that are located one by one. After that, all bodies are escaped.
+/// Maximum number of rejected bodies per batch that are searched for individually. After that, all bodies are escaped.
 const LOCATED_BODIES_MAX: usize = 8;
 
 /// The events of a batch, and which of their bodies must be escaped.
 pub(super) struct BatchBodies<'a> {
-    events: &'a [Spooled],
+    events: &'a [SpooledEvent],
     must_escape: Vec<bool>,
     rejections: usize,
 }
 
 impl<'a> BatchBodies<'a> {
-    pub(super) fn of(events: &'a [Spooled]) -> Self {
+    pub(super) fn of(events: &'a [SpooledEvent]) -> Self {
         Self {
             events,
             must_escape: vec![false; events.len()],
@@ -32,11 +32,11 @@ impl<'a> BatchBodies<'a> {
         }
     }
 
-    /// Returns the body of an event for its row. `placed_ms` is the time of the row.
-    pub(super) fn body(&self, at: usize, placed_ms: u64) -> Cow<'a, str> {
+    /// Returns the body of an event for its row. `row_time_ms` is the time of the row.
+    pub(super) fn body(&self, at: usize, row_time_ms: u64) -> Cow<'a, str> {
         let event = &self.events[at].event;
-        let is_moved = placed_ms != event.at_ms;
-        match (self.must_escape[at], is_moved) {
+        let has_other_row_time = row_time_ms != event.at_ms;
+        match (self.must_escape[at], has_other_row_time) {
             (false, false) => storable(&event.body),
             (false, true) => Cow::Owned(with_time(&event.body, event.at_ms)),
             (true, false) => Cow::Owned(escaped(&event.body, None)),

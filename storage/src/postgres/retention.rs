@@ -1,6 +1,6 @@
 //! Deletes history that is older than its retention.
 //!
-//! Each step is short and bounded, and checks the fence of the duty.
+//! Each step is short and bounded, and first checks that no newer holder of the retention lease has written.
 
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -19,7 +19,7 @@ const ROWS_MAX: u64 = 5_000;
 
 /// Additional days after which the cursor of an inactive stream is deleted. A node that returns after a longer
 /// absence with events that were exported but not trimmed would export them again.
-const STREAM_DAYS: u64 = 400;
+const CURSOR_EXTRA_DAYS: u64 = 400;
 
 /// The retention times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct RetentionPeriods {
 pub struct DeletedCounts {
     /// Partitions of status history.
     pub partitions: u64,
-    /// Partitions that were in use. The next call tries again.
+    /// Partitions that could not be dropped because they were in use. The next call tries again.
     pub busy: u64,
     /// Documents without references.
     pub documents: u64,
@@ -54,7 +54,7 @@ pub struct DeletedCounts {
 }
 
 /// Deletes documents whose newest event is deleted and that are no agent's current configuration.
-const DOCUMENTS: &str = "\
+const DELETE_DOCUMENTS: &str = "\
 DELETE FROM history_documents WHERE hash IN (
     SELECT hash FROM history_documents AS d
     WHERE last_at < $1::timestamptz - interval '1 day'
@@ -62,21 +62,21 @@ DELETE FROM history_documents WHERE hash IN (
     LIMIT $2 FOR UPDATE SKIP LOCKED)";
 
 /// Deletes agents whose last event is a disconnect. An agent that is still connected may just have nothing to report.
-const AGENTS: &str = "\
+const DELETE_AGENTS: &str = "\
 DELETE FROM agent_latest WHERE instance_uid IN (
     SELECT instance_uid FROM agent_latest WHERE at < $1 AND kind = 'disconnected'
     LIMIT $2 FOR UPDATE SKIP LOCKED)";
 
-const AUDIT: &str = "\
+const DELETE_AUDIT: &str = "\
 DELETE FROM audit_events WHERE hash IN (
     SELECT hash FROM audit_events WHERE at < $1 ORDER BY at LIMIT $2)";
 
-const DELIVERIES: &str = "\
+const DELETE_DELIVERIES: &str = "\
 DELETE FROM dispatch_envelopes WHERE ctid = ANY (ARRAY (
     SELECT ctid FROM dispatch_envelopes WHERE finished_at < $1 ORDER BY finished_at LIMIT $2))";
 
 /// Deletes the cursors of inactive streams. The clock of the server wrote `updated_at`.
-const CURSORS: &str = "\
+const DELETE_CURSORS: &str = "\
 DELETE FROM history_cursor WHERE stream IN (
     SELECT stream FROM history_cursor
     WHERE updated_at < $1 AND (stream LIKE 'events:%' OR stream LIKE 'latest:%')
@@ -97,27 +97,27 @@ pub async fn sweep(
     tx.commit().await?;
     // deleted data cannot be restored, so the earlier of the two clocks counts
     let now_ms = periods.now_ms.min(spans.now_ms);
-    let mut swept = DeletedCounts::default();
+    let mut counts = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(periods.history_days);
-    drop_partitions(connection, lease_fence, (&spans, oldest), &mut swept).await?;
+    drop_partitions(connection, lease_fence, (&spans, oldest), &mut counts).await?;
     let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
     let (history_ms, audit_ms) = (
         cutoff_ms(periods.history_days),
         cutoff_ms(periods.audit_days),
     );
-    let streams_ms = cutoff_ms(periods.history_days.saturating_add(STREAM_DAYS));
+    let streams_ms = cutoff_ms(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
     let steps = [
-        (AGENTS, history_ms, &mut swept.agents),
-        (DOCUMENTS, history_ms, &mut swept.documents),
-        (AUDIT, audit_ms, &mut swept.audit),
-        (DELIVERIES, audit_ms, &mut swept.deliveries),
-        (CURSORS, streams_ms, &mut swept.cursors),
+        (DELETE_AGENTS, history_ms, &mut counts.agents),
+        (DELETE_DOCUMENTS, history_ms, &mut counts.documents),
+        (DELETE_AUDIT, audit_ms, &mut counts.audit),
+        (DELETE_DELIVERIES, audit_ms, &mut counts.deliveries),
+        (DELETE_CURSORS, streams_ms, &mut counts.cursors),
     ];
     for (sql, before_ms, deleted) in steps {
         *deleted = delete(connection, lease_fence, sql, before_ms).await?;
-        swept.more |= *deleted == ROWS_MAX;
+        counts.more |= *deleted == ROWS_MAX;
     }
-    Ok(swept)
+    Ok(counts)
 }
 
 async fn delete(
@@ -126,7 +126,7 @@ async fn delete(
     sql: &str,
     before_ms: u64,
 ) -> Result<u64, Error> {
-    let (before, rows_max) = (days::instant(before_ms), ROWS_MAX.cast_signed());
+    let (before, rows_max) = (days::to_system_time(before_ms), ROWS_MAX.cast_signed());
     let tx = begin_fenced(connection, lease_fence).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
     let deleted = tx.execute("retention", sql, &parameters).await?;
@@ -138,7 +138,7 @@ async fn begin_fenced(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
 ) -> Result<Transaction<'_>, Error> {
-    let tx = connection.begin(Purpose::Upkeep).await?;
+    let tx = connection.begin(Purpose::Maintenance).await?;
     tx.batch("settings", UTC_SETTINGS).await?;
     lease::record_fence(&tx, lease_fence).await?;
     Ok(tx)
@@ -149,26 +149,26 @@ async fn drop_partitions(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     (spans, oldest): (&Partitions, Day),
-    swept: &mut DeletedCounts,
+    counts: &mut DeletedCounts,
 ) -> Result<(), Error> {
-    let mut old = spans
+    let mut expired_days = spans
         .iter()
         .filter_map(|span| span.day())
         .filter(|day| *day < oldest);
-    for day in old.by_ref().take(PARTITIONS_MAX) {
+    for day in expired_days.by_ref().take(PARTITIONS_MAX) {
         let tx = begin_fenced(connection, lease_fence).await?;
         match partitions::drop_day(&tx, day).await {
             Ok(()) => {
                 tx.commit().await?;
-                swept.partitions += 1;
+                counts.partitions += 1;
             }
-            Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => swept.busy += 1,
+            Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => counts.busy += 1,
             // the lease holder of another cluster may have dropped it
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {}
             Err(error) => return Err(error),
         }
     }
     // if all of them are in use, retrying at once would block readers and writers
-    swept.more |= swept.partitions > 0 && old.next().is_some();
+    counts.more |= counts.partitions > 0 && expired_days.next().is_some();
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Writes rows that have a key of their own: audit records and finished deliveries.
 //!
 //! One statement inserts a batch and skips existing rows. The cursor moves in the same transaction, and nothing is
-//! written under a stale fence.
+//! written if a newer holder of the lease has already written.
 
 use std::borrow::Cow;
 
@@ -19,13 +19,13 @@ pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, at: usize) -> Result<T, Error> {
     let name = "row";
     row.try_get(at)
-        .map_err(|source| Error::Misfit { name, source })
+        .map_err(|source| Error::TypeMismatch { name, source })
 }
 
 /// The rows of a table as arrays, one for each column. They own their data, because borrowed data would give the
 /// writing future lifetimes that prevent it from being spawned.
 pub(super) trait Columns: Sized + Send + Sync {
-    /// The source of a row.
+    /// The value from which a row is built.
     type Row: Sync;
 
     /// The name of the query.
@@ -35,7 +35,7 @@ pub(super) trait Columns: Sized + Send + Sync {
     const INSERT: &'static str;
 
     /// Converts rows to columns.
-    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error>;
+    fn from_rows(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error>;
 
     /// Returns the arrays.
     fn parameters(&self) -> Vec<Parameter<'_>>;
@@ -80,7 +80,7 @@ impl TextEncoding {
     }
 }
 
-/// The movement of a cursor, as the caller expects it.
+/// The expected and the new position of a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CursorMove {
     /// The position that the cursor must already have reached.
@@ -110,7 +110,7 @@ pub(super) async fn put<C: Columns>(
     .await
     {
         Err(error) if error.is_about_data() => {}
-        done => return done,
+        result => return result,
     }
     for row in rows.chunks(1) {
         match insert::<C>(
@@ -132,7 +132,7 @@ pub(super) async fn put<C: Columns>(
                 )
                 .await?;
             }
-            done => done?,
+            result => result?,
         }
     }
     insert::<C>(
@@ -152,12 +152,12 @@ async fn insert<C: Columns>(
     rows: &[C::Row],
     encoding: TextEncoding,
 ) -> Result<(), Error> {
-    let columns = C::of(rows, encoding)?;
+    let columns = C::from_rows(rows, encoding)?;
     let tx = connection.begin(Purpose::Write).await?;
     lease::record_fence(&tx, lease_fence).await?;
     let position = cursor::lock(&tx, key).await?;
     if position < cursor_move.from {
-        return Err(Error::SetBack {
+        return Err(Error::CursorMovedBack {
             cursor: key.to_owned(),
             known: cursor_move.from,
             found: position,

@@ -11,10 +11,10 @@ use super::pool::{Postgres, Purpose};
 use super::{Error, pool};
 
 /// The table in which the migration library records applied migrations.
-const TABLE: &str = "ampora_schema_history";
+const MIGRATIONS_TABLE: &str = "ampora_schema_history";
 
 /// Key of the advisory lock for migrations: "ampora" and a number.
-const LOCK: i64 = 0x616d_706f_7261_0001;
+const ADVISORY_LOCK_KEY: i64 = 0x616d_706f_7261_0001;
 
 /// How long a migration waits for another one to finish.
 const MIGRATION_LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,10 +29,10 @@ const MIGRATION_TIMEOUT: Duration = Duration::from_secs(3600);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Selects the schema version of the database.
-const APPLIED: &str = "SELECT coalesce(max(version), 0)::bigint FROM ampora_schema_history";
+const SELECT_VERSION: &str = "SELECT coalesce(max(version), 0)::bigint FROM ampora_schema_history";
 const HAS_TABLE: &str = "SELECT to_regclass('ampora_schema_history') IS NOT NULL";
 
-const BACKEND: &str = "SELECT pg_backend_pid()";
+const SELECT_BACKEND_PID: &str = "SELECT pg_backend_pid()";
 const HOLDS_LOCK: &str = "SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND granted \
      AND pid = pg_backend_pid() AND objsubid = 1 AND (classid::bigint << 32 | objid::bigint) = $1)";
 
@@ -73,7 +73,7 @@ impl Postgres {
         let mut found = 0;
         if pool::value(&table_exists, "schema")? {
             found = version_of(pool::value(
-                &transaction.query("schema", APPLIED, &[]).await?,
+                &transaction.query("schema", SELECT_VERSION, &[]).await?,
                 "schema",
             )?);
         }
@@ -89,7 +89,7 @@ impl Postgres {
     /// migrates, the others wait for up to 60 s.
     ///
     /// # Errors
-    /// - [`Error::Pooled`] if the connection goes through a pooler in transaction mode.
+    /// - [`Error::BehindPooler`] if the connection goes through a pooler in transaction mode.
     /// - [`Error::SchemaNewer`] if a newer program has migrated the schema.
     /// - [`Error::Migrating`] if another migration does not finish in time.
     /// - [`Error::Migration`] if a migration fails. Earlier ones stay applied.
@@ -138,16 +138,16 @@ impl<'a> MigrationSession<'a> {
             connector,
             backend: 0,
         };
-        session.backend = session.backend_now().await?;
+        session.backend = session.query_backend_pid().await?;
         let other = with_timeout(connector, "connect", connector.connect()).await?;
         let begin = other.batch_execute("BEGIN");
         session.timed("begin", begin).await?;
         let backend_pid = session
-            .timed("backend", other.query_typed(BACKEND, &[]))
+            .timed("backend", other.query_typed(SELECT_BACKEND_PID, &[]))
             .await?;
         let backend_pid: i32 = pool::value(&backend_pid, "backend")?;
         let is_pooled =
-            backend_pid == session.backend || session.backend_now().await? != session.backend;
+            backend_pid == session.backend || session.query_backend_pid().await? != session.backend;
         // a pooler would close the backend of a client that disconnects within a transaction
         session
             .timed("rollback", other.batch_execute("ROLLBACK"))
@@ -166,18 +166,20 @@ impl<'a> MigrationSession<'a> {
         );
         self.timed("limits", self.client.batch_execute(&wait))
             .await?;
-        let key = [(&LOCK as _, Type::INT8)];
+        let key = [(&ADVISORY_LOCK_KEY as _, Type::INT8)];
         let lock = self.client.query_typed("SELECT pg_advisory_lock($1)", &key);
         match self.timed("lock", lock).await {
             Err(Error::Query { code, .. }) if code == SqlState::LOCK_NOT_AVAILABLE => {
-                let server = self.connector.shown.to_string();
+                let server = self.connector.display_name.to_string();
                 return Err(Error::Migrating { server });
             }
             taken => drop(taken?),
         }
         let holds_lock = self.client.query_typed(HOLDS_LOCK, &key);
         let holds_lock = self.timed("lock", holds_lock).await?;
-        if !pool::value::<bool>(&holds_lock, "lock")? || self.backend_now().await? != self.backend {
+        if !pool::value::<bool>(&holds_lock, "lock")?
+            || self.query_backend_pid().await? != self.backend
+        {
             // another backend took the lock: release it
             self.unlock().await?;
             return Err(self.pooled_error());
@@ -187,7 +189,7 @@ impl<'a> MigrationSession<'a> {
     }
 
     async fn unlock(&self) -> Result<(), Error> {
-        let key = [(&LOCK as _, Type::INT8)];
+        let key = [(&ADVISORY_LOCK_KEY as _, Type::INT8)];
         let unlock = self
             .client
             .query_typed("SELECT pg_advisory_unlock($1)", &key);
@@ -200,7 +202,7 @@ impl<'a> MigrationSession<'a> {
         if !pool::value::<bool>(&table_exists, "schema")? {
             return Ok(0);
         }
-        let applied = self.client.query_typed(APPLIED, &[]);
+        let applied = self.client.query_typed(SELECT_VERSION, &[]);
         let applied = self.timed("schema", applied).await?;
         pool::value(&applied, "schema").map(version_of)
     }
@@ -210,8 +212,8 @@ impl<'a> MigrationSession<'a> {
         let mut runner = embedded::migrations::runner()
             .set_abort_divergent(true)
             .set_abort_missing(true);
-        runner.set_migration_table_name(TABLE);
-        let server = || self.connector.shown.to_string();
+        runner.set_migration_table_name(MIGRATIONS_TABLE);
+        let server = || self.connector.display_name.to_string();
         let run = runner.run_async(&mut self.client);
         match tokio::time::timeout(MIGRATION_TIMEOUT, run).await {
             Ok(run) => run.map(drop).map_err(|source| Error::Migration {
@@ -226,14 +228,14 @@ impl<'a> MigrationSession<'a> {
         }
     }
 
-    async fn backend_now(&self) -> Result<i32, Error> {
-        let backend = self.client.query_typed(BACKEND, &[]);
+    async fn query_backend_pid(&self) -> Result<i32, Error> {
+        let backend = self.client.query_typed(SELECT_BACKEND_PID, &[]);
         pool::value(&self.timed("backend", backend).await?, "backend")
     }
 
     fn pooled_error(&self) -> Error {
-        Error::Pooled {
-            server: self.connector.shown.to_string(),
+        Error::BehindPooler {
+            server: self.connector.display_name.to_string(),
         }
     }
 
@@ -242,11 +244,11 @@ impl<'a> MigrationSession<'a> {
         name: &'static str,
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
-        let server = &self.connector.shown;
+        let server = &self.connector.display_name;
         let labelled = async {
             query
                 .await
-                .map_err(|error| Error::querying(name, server, error))
+                .map_err(|error| Error::from_query_error(name, server, error))
         };
         with_timeout(self.connector, name, labelled).await
     }
@@ -260,7 +262,7 @@ async fn with_timeout<T>(
     let result = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
     result.unwrap_or_else(|_| {
         Err(Error::Timeout {
-            server: connector.shown.to_string(),
+            server: connector.display_name.to_string(),
             what,
             seconds: RESPONSE_TIMEOUT.as_secs(),
         })

@@ -1,6 +1,6 @@
 //! Converts JSON to a form that JSONB can store.
 //!
-//! JSON that it cannot store is kept as text within a JSON object:
+//! JSON that JSONB cannot store is stored as a string within a JSON object:
 //!
 //! ```text
 //! {"escaped": "{\"a\":\"\\u0000\"}"}       body->>'escaped' is the JSON as it was, in ASCII
@@ -29,14 +29,14 @@ const ESCAPED_KEY: &str = "escaped";
 
 /// Returns the body in a form that JSONB can store.
 pub fn storable(body: &str) -> Cow<'_, str> {
-    if fits(body) && !has_key(body, ESCAPED_KEY) {
+    if is_jsonb_compatible(body) && !has_key(body, ESCAPED_KEY) {
         Cow::Borrowed(body)
     } else {
         Cow::Owned(escaped(body, None))
     }
 }
 
-/// Returns the body with the time of its event, for a row that has another time.
+/// Adds the event's time to the body. This is needed when the row is stored with a different time to fit a partition.
 pub(super) fn with_time(body: &str, at_ms: u64) -> String {
     let at = days::text(at_ms);
     let object = storable(body);
@@ -120,7 +120,7 @@ fn has_key(body: &str, key: &str) -> bool {
 }
 
 /// Returns whether JSONB can store the text, as far as a scan of its bytes shows. The server checks the syntax.
-fn fits(json: &str) -> bool {
+fn is_jsonb_compatible(json: &str) -> bool {
     let bytes = json.as_bytes();
     let (mut at, mut depth) = (0, 0_usize);
     while let Some(byte) = bytes.get(at) {
@@ -156,10 +156,10 @@ fn string_end(bytes: &[u8], mut at: usize) -> Option<usize> {
         match *bytes.get(at)? {
             b'"' => return Some(at + 1),
             b'\\' if bytes.get(at + 1) == Some(&b'u') => {
-                at = match unit(bytes, at)? {
+                at = match parse_unicode_escape(bytes, at)? {
                     0 | 0xDC00..=0xDFFF => return None,
                     0xD800..=0xDBFF => {
-                        let low = unit(bytes, at + 6)?;
+                        let low = parse_unicode_escape(bytes, at + 6)?;
                         (0xDC00..=0xDFFF).contains(&low).then_some(at + 12)?
                     }
                     _ => at + 6,
@@ -173,7 +173,7 @@ fn string_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// Returns the value of an escape sequence `\uXXXX`.
-fn unit(bytes: &[u8], at: usize) -> Option<u16> {
+fn parse_unicode_escape(bytes: &[u8], at: usize) -> Option<u16> {
     let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u")?;
     u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
@@ -192,7 +192,7 @@ fn number_end(bytes: &[u8], at: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn deep(levels: usize) -> String {
+    fn nested_arrays(levels: usize) -> String {
         format!("{}{}", "[".repeat(levels), "]".repeat(levels))
     }
 
@@ -203,7 +203,7 @@ mod tests {
             r#"{"a":"\\u0000","b":[1,-2.5e10,1e200],"c":"\ud83d\ude00 é","d":null}"#,
             r#"{"why":"escaped","x":{"escaped":1}}"#,
             "{\n\t\"a\": true\r\n}",
-            &deep(DEPTH_MAX),
+            &nested_arrays(DEPTH_MAX),
         ] {
             assert_eq!(storable(body), body);
             assert!(matches!(storable(body), Cow::Borrowed(_)), "{body}");
@@ -220,14 +220,14 @@ mod tests {
             r#"{"a":1E-201}"#,
             r#"{"escaped":"x"}"#,
             &format!("{{\"a\":{}}}", "1".repeat(NUMBER_CHARS_MAX + 1)),
-            &deep(DEPTH_MAX + 1),
+            &nested_arrays(DEPTH_MAX + 1),
         ] {
             let stored = storable(body);
             assert!(
                 stored.starts_with(r#"{"escaped":""#) && stored.is_ascii(),
                 "{body}"
             );
-            assert!(fits(&stored), "{stored}");
+            assert!(is_jsonb_compatible(&stored), "{stored}");
             let value: serde_json::Value = serde_json::from_str(&stored).unwrap();
             assert_eq!(value.as_object().unwrap().len(), 1);
             let (original, round_trip): (serde_json::Value, serde_json::Value) = (
@@ -247,7 +247,7 @@ mod tests {
             r#"{"a":"\u00"#,
             "{\"a\":\"open",
             "1e99999999999999999999",
-            &deep(10_000),
+            &nested_arrays(10_000),
         ] {
             let stored = storable(body).into_owned();
             assert!(stored.starts_with(r#"{"escaped":""#), "{body}");
@@ -255,12 +255,12 @@ mod tests {
         }
     }
 
-    /// This is almost valid JSON, and it is restored to valid JSON.
+    /// A raw NUL makes the JSON invalid. Escaping and restoring turns it into a valid escape sequence.
     #[test]
     fn an_unescaped_control_character_is_escaped() {
         let stored = storable("{\"a\":\"\0\"}").into_owned();
         assert!(
-            fits(&stored) && stored.starts_with(r#"{"escaped":""#),
+            is_jsonb_compatible(&stored) && stored.starts_with(r#"{"escaped":""#),
             "{stored}"
         );
         assert_eq!(restored(stored), r#"{"a":"\u0000"}"#);

@@ -119,12 +119,12 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     std::fs::File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(unusable)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let all = all.map_err(|error| unusable(io::Error::other(error.to_string())))?;
-    if all.is_empty() {
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
+    let parsed = parsed.map_err(|error| unusable(io::Error::other(error.to_string())))?;
+    if parsed.is_empty() {
         return Err(unusable(io::Error::other("it holds no certificate in PEM")));
     }
-    Ok(all)
+    Ok(parsed)
 }
 
 /// Accepts every server certificate, as the mode `require` does. This protects against eavesdropping, but not against
@@ -194,11 +194,11 @@ impl ServerCertVerifier for IgnoreHostName {
             self.0
                 .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         let is_name_mismatch = |error: &TlsError| {
-            let TlsError::InvalidCertificate(why) = error else {
+            let TlsError::InvalidCertificate(cause) = error else {
                 return false;
             };
-            *why == CertificateError::NotValidForName
-                || matches!(why, CertificateError::NotValidForNameContext { .. })
+            *cause == CertificateError::NotValidForName
+                || matches!(cause, CertificateError::NotValidForNameContext { .. })
         };
         match checked {
             Err(error) if is_name_mismatch(&error) => Ok(ServerCertVerified::assertion()),

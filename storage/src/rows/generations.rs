@@ -1,4 +1,4 @@
-//! Removes rows that a snapshot has replaced.
+//! Removes rows that a snapshot has replaced. Each snapshot is written under a new key prefix, its *generation*.
 
 use std::io;
 

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::{Rows, Shared, head, remove_other_generations};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{Fatal, Kv};
+use crate::kv::{FatalErrorHandler, Kv};
 
 impl Rows {
     /// Opens the rows in `kv` without a thread. Only [`Rows::write_once`] writes them.
@@ -20,7 +20,7 @@ impl Rows {
         kv: Arc<dyn Kv>,
         flusher: Flusher,
         disk: Option<Disk>,
-        fatal: Fatal,
+        on_fatal_error: FatalErrorHandler,
     ) -> io::Result<Arc<Self>> {
         let head = head(&*kv)?;
         remove_other_generations(&*kv, head.generation)?;
@@ -28,8 +28,8 @@ impl Rows {
             kv,
             flusher,
             disk,
-            fatal,
-            waiting: Mutex::default(),
+            on_fatal_error,
+            pending: Mutex::default(),
             wake: Condvar::new(),
             generation: Mutex::new(head.generation),
             durable: watch::Sender::new(head.applied.index()),
@@ -39,7 +39,7 @@ impl Rows {
 
     /// Writes all waiting rows, as the writer thread would do after its delay.
     pub fn write_once(&self) {
-        let urgent = std::mem::take(&mut self.shared.waiting.lock().urgent);
+        let urgent = std::mem::take(&mut self.shared.pending.lock().urgent);
         self.shared.write_and_notify(urgent);
     }
 }

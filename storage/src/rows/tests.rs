@@ -12,27 +12,27 @@ use crate::flush::untimed;
 use crate::kv::CrashKv;
 
 /// A fleet whose changes are staged for writing.
-struct Writer {
+struct Fixture {
     fleet: Fleet,
     index: u64,
     rows: Arc<Rows>,
 }
 
-fn writer(kv: &CrashKv, fatal: Fatal) -> Writer {
+fn writer(kv: &CrashKv, on_fatal_error: FatalErrorHandler) -> Fixture {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-    Writer {
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
+    Fixture {
         fleet: Fleet::default(),
         index: 0,
-        rows: Rows::start(kv, flusher, None, fatal).expect("starts"),
+        rows: Rows::start(kv, flusher, None, on_fatal_error).expect("startup should succeed"),
     }
 }
 
-fn ignore_errors() -> Fatal {
+fn ignore_errors() -> FatalErrorHandler {
     Arc::new(|_| {})
 }
 
-impl Writer {
+impl Fixture {
     fn apply(&mut self, proposal: Proposal) -> Applied {
         self.index += 1;
         let entry = Entry {
@@ -59,14 +59,18 @@ impl Writer {
 
     /// Waits until everything staged is written and flushed.
     fn wait_until_written(&self) {
-        self.rows.shared.waiting.lock().urgent = true;
-        while !self.rows.shared.waiting.lock().segments.is_empty() {
-            assert_eq!(self.rows.shared.waiting.lock().failed, None);
+        self.rows.shared.pending.lock().urgent = true;
+        while !self.rows.shared.pending.lock().segments.is_empty() {
+            assert_eq!(self.rows.shared.pending.lock().failed, None);
             self.rows.shared.wake.notify_one();
             std::thread::yield_now();
         }
         drop(self.rows.shared.generation.lock());
-        self.rows.shared.flusher.wait().expect("flushed");
+        self.rows
+            .shared
+            .flusher
+            .wait()
+            .expect("the flush should succeed");
     }
 
     fn stage_body(&mut self, n: u16) -> (ConfigHash, Applied) {
@@ -77,13 +81,13 @@ impl Writer {
             hash,
             part: 0,
             parts: 1,
-            bytes: vec![u8::try_from(n % 251).expect("fits the type"); 100].into(),
+            bytes: vec![u8::try_from(n % 251).expect("the number should fit"); 100].into(),
         }));
         (hash, staged)
     }
 }
 
-/// Rows for configurations of 500 KiB need more changes than one batch allows.
+/// Each of the 30 configurations has a row of about 500 KiB. Together they need more changes than one batch allows.
 #[test]
 fn many_large_rows_are_written_in_several_batches() {
     let kv = CrashKv::default();
@@ -106,14 +110,14 @@ fn many_large_rows_are_written_in_several_batches() {
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }
     }
-    let all: Vec<_> = writer.fleet.row_keys().collect();
-    for key in &all {
+    let keys: Vec<_> = writer.fleet.row_keys().collect();
+    for key in &keys {
         writer.stage(vec![key.clone()], Vec::new());
     }
     writer.wait_until_written();
-    let loaded = writer.rows.load().expect("readable");
+    let loaded = writer.rows.load().expect("the read should succeed");
     assert_eq!(
-        Fleet::load(loaded.rows.into_iter()).expect("a fleet"),
+        Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
         writer.fleet
     );
 }
@@ -126,31 +130,44 @@ fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let key = RowKey::BodyPart(hash, 0);
     let bytes = || Some(Row::BodyPart(vec![7; 100].into()));
     writer.stage(staged.dirty, staged.puts);
-    assert_eq!(writer.rows.read(&key).expect("read"), bytes());
+    assert_eq!(
+        writer.rows.read(&key).expect("the read should succeed"),
+        bytes()
+    );
     writer.wait_until_written();
-    while !writer.rows.shared.waiting.lock().puts.is_empty() {
+    while !writer.rows.shared.pending.lock().puts.is_empty() {
         std::thread::yield_now();
     }
-    assert_eq!(writer.rows.read(&key).expect("read"), bytes());
+    assert_eq!(
+        writer.rows.read(&key).expect("the read should succeed"),
+        bytes()
+    );
     writer.stage(Vec::new(), vec![(key.clone(), None)]);
-    assert_eq!(writer.rows.read(&key).expect("read"), None);
+    assert_eq!(
+        writer.rows.read(&key).expect("the read should succeed"),
+        None
+    );
     writer.wait_until_written();
-    assert_eq!(writer.rows.read(&key).expect("read"), None);
+    assert_eq!(
+        writer.rows.read(&key).expect("the read should succeed"),
+        None
+    );
 }
 
 #[test]
 fn rows_that_cannot_be_written_are_fatal() {
     let kv = CrashKv::default();
     let (notifier, receiver) = sync_channel(1);
-    let fatal: Fatal = Arc::new(move |error| drop(notifier.send(error.to_string())));
-    let mut writer = writer(&kv, fatal);
+    let on_fatal_error: FatalErrorHandler =
+        Arc::new(move |error| drop(notifier.send(error.to_string())));
+    let mut writer = writer(&kv, on_fatal_error);
     let (_, staged) = writer.stage_body(1);
     kv.fail();
     writer.stage(staged.dirty, staged.puts);
     assert!(
         receiver
             .recv()
-            .expect("the failure is reported")
+            .expect("the failure should be reported")
             .contains("the disk fails")
     );
 }
@@ -179,17 +196,20 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let (_, staged) = writer.stage_body(1);
     writer.stage(staged.dirty, staged.puts);
     writer.wait_until_written();
-    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encodes");
+    let row =
+        encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encoding should succeed");
     let mut ops = Vec::new();
-    parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("fits");
-    kv.batch(ops).expect("written");
+    parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("the value should fit");
+    kv.batch(ops).expect("the write should succeed");
     let reopened = reopen_rows(&kv);
-    let loaded = reopened.load().expect("readable");
+    let loaded = reopened.load().expect("the read should succeed");
     assert_eq!(
-        Fleet::load(loaded.rows.into_iter()).expect("a fleet"),
+        Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
         writer.fleet
     );
-    let left = kv.range(&generation_key(1), &[ROWS + 1], 9).expect("read");
+    let left = kv
+        .range(&generation_key(1), &[ROWS + 1], 9)
+        .expect("the read should succeed");
     assert!(left.is_empty());
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     nodes: Mutex<BTreeMap<NodeId, Consensus>>,
-    cut: Mutex<BTreeSet<NodeId>>,
+    isolated: Mutex<BTreeSet<NodeId>>,
     slow: Mutex<BTreeSet<NodeId>>,
     started_at: TestClock,
 }
@@ -97,7 +97,7 @@ impl PeerNetwork for NodeNetwork {
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let (cluster, from) = (self.cluster.clone(), self.node);
         Box::pin(async move {
-            let receiver = cluster.reach(from, target)?;
+            let receiver = cluster.connect(from, target)?;
             if cluster.slow.lock().contains(&target) {
                 let bytes = encode_message(EnvelopeKind::PeerCall, &request)?.len();
                 tokio::time::sleep(SLOW_DELAY + Duration::from_micros(bytes as u64)).await;
@@ -106,7 +106,7 @@ impl PeerNetwork for NodeNetwork {
             let response = receiver.handle(from, request).await;
             // the connection may be cut before the response arrives
             cluster
-                .reach(from, target)
+                .connect(from, target)
                 .map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
             round_trip(&response)
         })
@@ -118,20 +118,20 @@ impl Cluster {
         Arc::default()
     }
 
-    fn reach(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
-        let cut = self.cut.lock();
+    fn connect(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
+        let isolated = self.isolated.lock();
         let nodes = self.nodes.lock();
         let receiver = nodes
             .get(&target)
-            .filter(|_| !cut.contains(&from) && !cut.contains(&target));
+            .filter(|_| !isolated.contains(&from) && !isolated.contains(&target));
         receiver
             .cloned()
             .ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Cuts all connections of a node.
-    pub(crate) fn cut(&self, node: NodeId) {
-        self.cut.lock().insert(node);
+    pub(crate) fn isolate(&self, node: NodeId) {
+        self.isolated.lock().insert(node);
     }
 
     /// Delays messages to a node from now on, and limits them to 1 MB/s.
@@ -139,8 +139,9 @@ impl Cluster {
         self.slow.lock().insert(node);
     }
 
-    pub(crate) fn heal(&self, node: NodeId) {
-        self.cut.lock().remove(&node);
+    /// Restores the connections of an isolated node.
+    pub(crate) fn reconnect(&self, node: NodeId) {
+        self.isolated.lock().remove(&node);
     }
 
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, begin: BootstrapMode) -> Member {
@@ -154,12 +155,12 @@ impl Cluster {
         id: NodeId,
         begin: BootstrapMode,
     ) -> Member {
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-        let rows =
-            Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+        let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
+        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
+            .expect("startup should succeed");
         let node = Arc::new(NodeHooks {
             started_at: self.started_at.0,
-            replaced: AtomicU64::new(0),
+            snapshots_installed: AtomicU64::new(0),
             ahead_ms: AtomicU64::new(0),
         });
         let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG_LIMITS);
@@ -171,7 +172,7 @@ impl Cluster {
         });
         let log = Log::new(kv, flusher);
         let started = Consensus::start(config, log, rows, node.clone(), node.clone(), node.clone());
-        let consensus = started.await.expect("starts");
+        let consensus = started.await.expect("startup should succeed");
         let mut tasks = JoinSet::new();
         tasks.spawn(consensus.clone().drive_time());
         tasks.spawn(consensus.clone().drive_leases());
@@ -190,7 +191,7 @@ impl Cluster {
 #[derive(Debug)]
 struct NodeHooks {
     started_at: tokio::time::Instant,
-    replaced: AtomicU64,
+    snapshots_installed: AtomicU64,
     /// How far its wall clock is ahead.
     ahead_ms: AtomicU64,
 }
@@ -199,7 +200,7 @@ impl EffectSink for NodeHooks {
     fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
 
     fn replaced(&self, _index: u64) {
-        self.replaced.fetch_add(1, Ordering::Relaxed);
+        self.snapshots_installed.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -231,13 +232,13 @@ impl Member {
     }
 
     /// Sets the wall clock ahead.
-    pub(crate) fn set_ahead(&self, ahead_ms: u64) {
+    pub(crate) fn set_clock_ahead(&self, ahead_ms: u64) {
         self.node.ahead_ms.store(ahead_ms, Ordering::Relaxed);
     }
 
     /// Returns how often a snapshot has replaced the fleet.
-    pub(crate) fn replaced(&self) -> u64 {
-        self.node.replaced.load(Ordering::Relaxed)
+    pub(crate) fn snapshots_installed(&self) -> u64 {
+        self.node.snapshots_installed.load(Ordering::Relaxed)
     }
 
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {

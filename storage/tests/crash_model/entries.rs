@@ -1,5 +1,5 @@
-//! Random log entries: configuration bodies of 100 bytes to 1 MiB in parts, versions, groups, sessions and
-//! dispatches.
+//! Generates random log entries: parts of configuration bodies (100 bytes to 1 MiB per body), versions, groups,
+//! sessions and dispatches.
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, InstanceUid, NodeId};
@@ -10,7 +10,7 @@ use ampora_raft::proposal::{
 use ampora_raft::records::{Action, Target, Transport};
 use ampora_raft::selector::Selector;
 
-/// A random number generator with a seed.
+/// A seeded random number generator (`SplitMix64`).
 pub(crate) struct Rng(u64);
 
 impl Rng {
@@ -27,11 +27,13 @@ impl Rng {
         (mixed ^ (mixed >> 31)) % end
     }
 
+    /// Returns `true` with a probability of 1/`n`.
     pub(crate) fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 }
 
+/// Number of different configuration bodies that the entries refer to.
 const BODIES: u64 = 24;
 
 fn hash(n: u64) -> ConfigHash {

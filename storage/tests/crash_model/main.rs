@@ -1,13 +1,15 @@
-//! Simulates crashes at random moments for the log and the rows.
+//! Simulates crashes at random moments while a node writes its Raft log and its rows (the stored records of the
+//! replicated state, which is called the fleet).
 //!
 //! After each crash the store must open, contain everything that was acknowledged, and hold rows that match the fleet
 //! at their index. The log must then continue from there.
 //!
-//! The disk records its history, so that one run can be crashed at many moments. Everything before an acknowledged
-//! flush survives, and any prefix of the later batches. `AMPORA_SEED` repeats a run.
+//! The simulated disk records every write batch and flush. A *moment* is a position in that recording. A crash
+//! preserves everything before the last flush, and a random prefix of the later batches. Set `AMPORA_SEED` to repeat a
+//! run.
 
 mod entries;
-mod tape;
+mod recording_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ use openraft::storage::{
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{EntryPayload, RaftTypeConfig};
-use tape::RecordingDisk;
+use recording_disk::RecordingDisk;
 
 type Entry = EntryOf<TypeConfig>;
 
@@ -54,13 +56,13 @@ struct Guarantee {
 
 enum GuaranteedData {
     Entry(Box<Entry>),
-    Installed(u64),
+    InstalledSnapshot(u64),
     Vote(u64),
 }
 
 /// The expected content of the disk.
 #[derive(Default)]
-struct World {
+struct Model {
     guarantees: Vec<Guarantee>,
     /// Everything that was ever appended at each index.
     written: BTreeMap<u64, Vec<Entry>>,
@@ -69,7 +71,7 @@ struct World {
     term: u64,
 }
 
-/// A process that uses the disk.
+/// The storage of one node, from its start until its crash.
 struct Node {
     disk: RecordingDisk,
     log: Log,
@@ -80,7 +82,7 @@ struct Node {
     last: u64,
 }
 
-impl World {
+impl Model {
     fn guarantee(&mut self, node: &Node, content: GuaranteedData) {
         self.guarantees.push(Guarantee {
             from: node.disk.moment(),
@@ -101,38 +103,39 @@ impl World {
 }
 
 /// Starts a node on the disk after a crash, and checks its content.
-async fn start(world: &mut World, crashed_disk: CrashKv, moment: usize) -> Node {
+async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node {
     let disk = RecordingDisk::new(crashed_disk);
     let kv: Arc<dyn Kv> = Arc::new(disk.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("starts");
+    let rows =
+        Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("the row store should start");
     let mut log = Log::new(kv, flusher);
     let state = log.get_log_state().await.expect("the log opens");
     let purged = state.last_purged_log_id.map_or(0, |id| id.index);
     let last = state.last_log_id.map_or(0, |id| id.index);
     let loaded = rows.load().expect("the rows open");
     let applied = loaded.state.index();
-    let fleet = Fleet::load(loaded.rows.into_iter()).expect("the rows are a fleet");
-    let expected = world.fleets.get(&applied).cloned().unwrap_or_default();
+    let fleet = Fleet::load(loaded.rows.into_iter()).expect("the rows should form a valid fleet");
+    let expected = model.fleets.get(&applied).cloned().unwrap_or_default();
     assert_eq!(fleet, expected, "the rows match the fleet at {applied}");
     assert!(
         purged <= applied,
-        "purged {purged} beyond the rows, {applied}"
+        "the log is purged to {purged}, but rows end at {applied}"
     );
-    let found = log
+    let log_entries = log
         .try_get_log_entries(purged + 1..last + 1)
         .await
-        .expect("readable");
-    assert_eq!(found.len() as u64, last - purged, "the log has a gap");
-    for entry in &found {
-        let appended = world.written.get(&entry.index());
+        .expect("the read should succeed");
+    assert_eq!(log_entries.len() as u64, last - purged, "the log has a gap");
+    for entry in &log_entries {
+        let appended = model.written.get(&entry.index());
         assert!(
             appended.is_some_and(|appended| appended.contains(entry)),
             "the entry was never appended"
         );
     }
-    check_guarantees(world, moment, &mut log, (purged, applied), &found).await;
+    check_guarantees(model, moment, &mut log, (purged, applied), &log_entries).await;
     let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
     let mut node = Node {
         disk,
@@ -144,46 +147,52 @@ async fn start(world: &mut World, crashed_disk: CrashKv, moment: usize) -> Node 
         last: last.max(applied),
     };
     check_bodies(&node);
-    world.guarantees.clear();
-    world.written.clear();
-    world.fleets = BTreeMap::from([(applied, node.fleet.clone())]);
+    model.guarantees.clear();
+    model.written.clear();
+    model.fleets = BTreeMap::from([(applied, node.fleet.clone())]);
     if last < applied {
         node.log
-            .purge(log_id(world.term, applied))
+            .purge(log_id(model.term, applied))
             .await
-            .expect("purged");
+            .expect("the log should be purged");
     }
-    for entry in found {
-        world.written.insert(entry.index(), vec![entry.clone()]);
-        world.guarantee(&node, GuaranteedData::Entry(Box::new(entry.clone())));
+    for entry in log_entries {
+        model.written.insert(entry.index(), vec![entry.clone()]);
+        model.guarantee(&node, GuaranteedData::Entry(Box::new(entry.clone())));
         if entry.index() > applied {
-            apply(world, &mut node, vec![entry]).await;
+            apply(model, &mut node, vec![entry]).await;
         }
     }
-    world.term += 1;
+    model.term += 1;
     node
 }
 
 /// Checks that everything that was acknowledged before the crash still exists.
 async fn check_guarantees(
-    world: &World,
+    model: &Model,
     moment: usize,
     log: &mut Log,
     (purged, applied): (u64, u64),
-    found: &[Entry],
+    log_entries: &[Entry],
 ) {
     let vote = log
         .read_vote()
         .await
-        .expect("read")
+        .expect("the vote should be readable")
         .map_or(0, |vote| vote.leader_id.term);
-    for guaranteed in world.guaranteed_at(moment) {
+    for guaranteed in model.guaranteed_at(moment) {
         match guaranteed {
             GuaranteedData::Entry(entry) if entry.index() > purged => {
-                assert!(found.contains(&**entry), "lost entry {}", entry.index());
+                assert!(
+                    log_entries.contains(&**entry),
+                    "lost entry {}",
+                    entry.index()
+                );
             }
             GuaranteedData::Entry(entry) => assert!(applied >= entry.index()),
-            GuaranteedData::Installed(index) => assert!(applied >= *index, "the snapshot is lost"),
+            GuaranteedData::InstalledSnapshot(index) => {
+                assert!(applied >= *index, "the snapshot is lost")
+            }
             GuaranteedData::Vote(term) => assert!(vote >= *term, "the vote is lost"),
         }
     }
@@ -195,32 +204,32 @@ fn check_bodies(node: &Node) {
         let RowKey::BodyMeta(hash) = key else {
             continue;
         };
-        let meta = node.fleet.body(&hash).expect("the body has a row");
+        let meta = node.fleet.body(&hash).expect("the body should have a row");
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
             let row = node
                 .rows
                 .read(&RowKey::BodyPart(hash, part))
-                .expect("readable");
+                .expect("the read should succeed");
             assert_eq!(row, Some(Row::BodyPart(entries::part(hash, part).into())));
         }
     }
 }
 
-async fn apply(world: &mut World, node: &mut Node, entries: Vec<Entry>) {
+async fn apply(model: &mut Model, node: &mut Node, entries: Vec<Entry>) {
     for entry in &entries {
         if let EntryPayload::Normal(fleet_entry) = &entry.payload {
             node.fleet.apply(entry.index(), fleet_entry);
         }
         node.applied = entry.index();
-        world.fleets.insert(node.applied, node.fleet.clone());
+        model.fleets.insert(node.applied, node.fleet.clone());
     }
     let items = entries.into_iter().map(|entry| Ok((entry, None)));
     let applied = node.machine.apply(futures_util::stream::iter(items)).await;
-    applied.expect("entries are applied");
+    applied.expect("the entries should apply");
 }
 
-/// Returns new entries for the end of the log, each generated for the fleet after the previous one.
-fn next_entries(world: &mut World, node: &Node, rng: &mut Rng) -> Vec<Entry> {
+/// Returns new entries for the end of the log. Each is generated for the state that the previous entry leaves.
+fn next_entries(model: &mut Model, node: &Node, rng: &mut Rng) -> Vec<Entry> {
     let mut fleet = node.fleet.clone();
     let count = 1 + rng.below(4);
     (node.last + 1..=node.last + count)
@@ -232,59 +241,75 @@ fn next_entries(world: &mut World, node: &Node, rng: &mut Rng) -> Vec<Entry> {
                 fleet.apply(index, &entry);
                 EntryPayload::Normal(entry)
             };
-            let entry = Entry::new(log_id(world.term, index), payload);
-            world.written.entry(index).or_default().push(entry.clone());
+            let entry = Entry::new(log_id(model.term, index), payload);
+            model.written.entry(index).or_default().push(entry.clone());
             entry
         })
         .collect()
 }
 
 /// Appends entries. If `wait` is set, they are acknowledged and must survive crashes.
-async fn append(world: &mut World, node: &mut Node, entries: &[Entry], wait: bool) {
+async fn append(model: &mut Model, node: &mut Node, entries: &[Entry], wait: bool) {
     let (flush_sender, flush_receiver) = TypeConfig::oneshot();
     let appended = node
         .log
         .append(entries.to_vec(), IOFlushed::signal(flush_sender))
         .await;
-    appended.expect("appended");
+    appended.expect("the append should succeed");
     node.last += entries.len() as u64;
     if wait {
-        flush_receiver.await.expect("answered").expect("flushed");
+        flush_receiver
+            .await
+            .expect("the log should report the flush")
+            .expect("the flush should succeed");
         for entry in entries {
-            world.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
+            model.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
         }
     }
 }
 
-/// Removes entries that no quorum has stored.
-async fn truncate(world: &mut World, node: &mut Node) {
+/// Removes the entries that are not applied yet, as a new leader does with uncommitted entries.
+async fn truncate(model: &mut Model, node: &mut Node) {
     let (now, applied) = (node.disk.moment(), node.applied);
-    for guarantee in &mut world.guarantees {
+    for guarantee in &mut model.guarantees {
         if matches!(&guarantee.content, GuaranteedData::Entry(entry) if entry.index() > applied) {
             guarantee.until = guarantee.until.min(now);
         }
     }
-    let kept = (applied > 0).then(|| log_id(0, applied));
-    node.log.truncate_after(kept).await.expect("truncated");
+    let last_kept = (applied > 0).then(|| log_id(0, applied));
+    node.log
+        .truncate_after(last_kept)
+        .await
+        .expect("the log should be truncated");
     node.last = applied;
 }
 
-async fn snapshot(node: &mut Node, rng: &mut Rng) {
+async fn snapshot_and_purge(node: &mut Node, rng: &mut Rng) {
     let mut builder = node.machine.get_snapshot_builder().await;
-    let built = builder.build_snapshot().await.expect("built");
+    let built = builder
+        .build_snapshot()
+        .await
+        .expect("the snapshot should be built");
     let Some(last) = built.meta.last_log_id else {
         return;
     };
     let upto = last.index - rng.below(3).min(last.index);
-    let state = node.log.get_log_state().await.expect("read");
+    let state = node
+        .log
+        .get_log_state()
+        .await
+        .expect("the read should succeed");
     if upto > state.last_purged_log_id.map_or(0, |id| id.index) {
-        node.log.purge(log_id(0, upto)).await.expect("purged");
+        node.log
+            .purge(log_id(0, upto))
+            .await
+            .expect("the log should be purged");
     }
 }
 
-/// Installs a snapshot of a log that continued on another node.
-async fn install(world: &mut World, node: &mut Node, rng: &mut Rng) {
-    truncate(world, node).await;
+/// Installs a snapshot from a simulated leader whose log is ahead of this node.
+async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
+    truncate(model, node).await;
     let mut fleet = node.fleet.clone();
     let index = node.applied + 1 + rng.below(6);
     for at in node.applied + 1..=index {
@@ -303,45 +328,52 @@ async fn install(world: &mut World, node: &mut Node, rng: &mut Rng) {
             }));
         }
     }
-    world.fleets.insert(index, fleet.clone());
+    model.fleets.insert(index, fleet.clone());
     let meta = SnapshotMetaOf::<TypeConfig> {
-        last_log_id: Some(log_id(world.term, index)),
+        last_log_id: Some(log_id(model.term, index)),
         last_membership: StoredMembershipOf::<TypeConfig>::default(),
     };
     let data = SnapshotData::from_rows(rows);
     node.machine
         .install_snapshot(&meta, data)
         .await
-        .expect("installed");
-    world.guarantee(node, GuaranteedData::Installed(index));
+        .expect("the snapshot should install");
+    model.guarantee(node, GuaranteedData::InstalledSnapshot(index));
     (node.fleet, node.applied, node.last) = (fleet, index, index);
     node.log
-        .purge(log_id(world.term, index))
+        .purge(log_id(model.term, index))
         .await
-        .expect("purged");
+        .expect("the log should be purged");
 }
 
-async fn step(world: &mut World, node: &mut Node, rng: &mut Rng) {
+async fn run_random_step(model: &mut Model, node: &mut Node, rng: &mut Rng) {
     match rng.below(12) {
         0..6 => {
-            let entries = next_entries(world, node, rng);
-            append(world, node, &entries, true).await;
-            apply(world, node, entries).await;
+            let entries = next_entries(model, node, rng);
+            append(model, node, &entries, true).await;
+            apply(model, node, entries).await;
         }
         6 | 7 => {
-            let entries = next_entries(world, node, rng);
+            let entries = next_entries(model, node, rng);
             let wait = rng.one_in(2);
-            append(world, node, &entries, wait).await;
-            truncate(world, node).await;
-            world.term += 1;
+            append(model, node, &entries, wait).await;
+            truncate(model, node).await;
+            model.term += 1;
         }
-        8 => node.rows.wait_durable(node.applied).await.expect("flushed"),
-        9 => snapshot(node, rng).await,
-        10 => install(world, node, rng).await,
+        8 => node
+            .rows
+            .wait_durable(node.applied)
+            .await
+            .expect("the flush should succeed"),
+        9 => snapshot_and_purge(node, rng).await,
+        10 => install_snapshot(model, node, rng).await,
         _ => {
-            let vote = VoteOf::<TypeConfig>::new(world.term, 1);
-            node.log.save_vote(&vote).await.expect("flushed");
-            world.guarantee(node, GuaranteedData::Vote(world.term));
+            let vote = VoteOf::<TypeConfig>::new(model.term, 1);
+            node.log
+                .save_vote(&vote)
+                .await
+                .expect("the vote should be saved");
+            model.guarantee(node, GuaranteedData::Vote(model.term));
         }
     }
     if rng.one_in(4) {
@@ -349,27 +381,28 @@ async fn step(world: &mut World, node: &mut Node, rng: &mut Rng) {
     }
 }
 
-const PROCESSES: usize = 8;
+const CRASHES_PER_RUN: usize = 8;
 
 async fn run(seed: u64) {
     let mut rng = Rng::new(seed);
-    let mut world = World::default();
+    let mut model = Model::default();
     let mut crashed_disk = CrashKv::default();
     let mut moment = usize::MAX;
-    for _ in 0..PROCESSES {
-        let mut node = start(&mut world, crashed_disk, moment).await;
+    for _ in 0..CRASHES_PER_RUN {
+        let mut node = start(&mut model, crashed_disk, moment).await;
         let mut before = node.disk.moment();
         for _ in 0..1 + rng.below(12) {
             before = node.disk.moment();
-            step(&mut world, &mut node, &mut rng).await;
+            run_random_step(&mut model, &mut node, &mut rng).await;
         }
         // crash somewhere in the last step, or at its end
         let step_events = (node.disk.moment() - before) as u64;
-        moment = before + usize::try_from(rng.below(step_events + 1)).expect("fits the type");
-        let surviving_share = u8::try_from(rng.below(256)).expect("fits the type");
+        moment =
+            before + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
+        let surviving_share = u8::try_from(rng.below(256)).expect("the value should fit");
         crashed_disk = node.disk.crash(moment, surviving_share);
     }
-    start(&mut world, crashed_disk, moment).await;
+    start(&mut model, crashed_disk, moment).await;
 }
 
 #[test]
@@ -379,7 +412,7 @@ fn a_crash_loses_no_acknowledged_write() {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     let fixed_seed = std::env::var("AMPORA_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());

@@ -1,4 +1,4 @@
-//! A complete backup. Later programs must be able to read the backups that operators keep.
+//! Golden test of a complete backup file. Later releases must be able to read the backups that operators keep.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ampora_raft::records::{FleetMeta, Health, LogProgress, MemberNote};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::backup::{Header, Reader, Writer};
 
-use super::{check_bytes, check_names, lines, proposals};
+use super::{check_bytes, check_coverage, lines, proposals};
 
 const FILE: &str = "backup.txt";
 
@@ -19,7 +19,7 @@ fn the_backup_format_is_unchanged() {
     for (name, level) in names.into_iter().zip(1..) {
         check_backup(name, level);
     }
-    check_names(FILE, &names, &names.map(str::to_owned));
+    check_coverage(FILE, &names, &names.map(str::to_owned));
 }
 
 fn check_backup(name: &str, feature_level: u16) {
@@ -65,11 +65,11 @@ fn check_backup(name: &str, feature_level: u16) {
         });
         rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     }
-    let (mut writer, mut bytes) = Writer::begin(&header).expect("encodes");
+    let (mut writer, mut bytes) = Writer::begin(&header).expect("encoding should succeed");
     for (key, row) in &rows {
-        assert_eq!(writer.row(key, row).expect("encodes"), None);
+        assert_eq!(writer.row(key, row).expect("encoding should succeed"), None);
     }
-    bytes.extend(writer.end().expect("encodes"));
+    bytes.extend(writer.end().expect("encoding should succeed"));
     check_bytes(FILE, name, &bytes);
 
     let golden = hex::decode(&lines(FILE)[name]).expect("hex");

@@ -1,4 +1,4 @@
-//! Samples of scheduled backups.
+//! A sample record and proposal for the most recent scheduled backup.
 
 use ampora_raft::proposal::Proposal;
 use ampora_raft::records::LastBackup;

@@ -1,6 +1,6 @@
-//! The stored state of consensus: votes, log IDs, entries with each payload, and the applied index.
+//! Golden test of the stored Raft state: votes, log IDs, entries with each kind of payload, and the applied index.
 //!
-//! The samples are taken from a store that the log and the rows wrote.
+//! The test writes through `Log` and `Rows`, and reads the samples from the underlying key-value store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{BasicNode, EntryPayload, Membership, RaftTypeConfig};
 
-use super::{check_bytes, check_names};
+use super::{check_bytes, check_coverage};
 
 const FILE: &str = "log.txt";
 
@@ -56,7 +56,8 @@ fn log_id(index: u64) -> LogIdOf<TypeConfig> {
 
 fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
-    let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).expect("valid");
+    let membership = Membership::new(vec![[1].into(), [1, 2].into()], members)
+        .expect("the membership should be valid");
     let normal = super::proposals::entry(Proposal::Initialize { lineage: 1 });
     let payloads = [
         EntryPayload::Membership(membership),
@@ -70,22 +71,30 @@ fn entries() -> Vec<EntryOf<TypeConfig>> {
 }
 
 async fn write_samples(kv: &Arc<dyn Kv>) {
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
+        .expect("the row store should start");
     let mut log = Log::new(kv.clone(), flusher);
     let vote = VoteOf::<TypeConfig>::new(3, 1);
-    log.save_vote(&vote).await.expect("stored");
-    log.save_committed(Some(log_id(301))).await.expect("stored");
+    log.save_vote(&vote)
+        .await
+        .expect("the vote should be saved");
+    log.save_committed(Some(log_id(301)))
+        .await
+        .expect("the write should succeed");
     log.append(entries(), IOFlushed::noop())
         .await
-        .expect("appended");
-    let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
+        .expect("the append should succeed");
+    let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0)
+        .expect("the state machine should load");
     let items = entries().into_iter().map(|entry| Ok((entry, None)));
     machine
         .apply(futures_util::stream::iter(items))
         .await
-        .expect("applied");
-    rows.wait_durable(302).await.expect("flushed");
+        .expect("the entries should apply");
+    rows.wait_durable(302)
+        .await
+        .expect("the flush should succeed");
 }
 
 #[test]
@@ -95,7 +104,7 @@ fn the_log_format_is_unchanged() {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(Runtime::scope(7, write_samples(&kv)));
     let entry_key = |index: u64| [b"l".to_vec(), index.to_be_bytes().to_vec()].concat();
     // rows have a test file of their own, so one sample with its key is enough here
@@ -111,23 +120,25 @@ fn the_log_format_is_unchanged() {
     ];
     let mut names = Vec::new();
     for (envelope_kind, name, key) in samples {
-        let bytes = parts::get(&*kv, &key).expect("readable").expect("written");
+        let bytes = parts::get(&*kv, &key)
+            .expect("the read should succeed")
+            .expect("the write should succeed");
         let name = format!("{}.{name}", kind(envelope_kind));
         check_bytes(FILE, &name, &bytes);
         names.push(name);
     }
-    check_names(FILE, &KINDS, &names);
+    check_coverage(FILE, &KINDS, &names);
 }
 
-/// Opens a store that an old program wrote and continues it.
+/// Opens a store that an earlier release wrote and reads its state.
 #[test]
 fn an_old_store_can_be_opened() {
     let kv = CrashKv::default();
     let lines = super::lines(FILE);
     let mut ops = Vec::new();
     let mut put = |key: &[u8], name: &str| {
-        let bytes = hex::decode(&lines[name]).expect("hex");
-        parts::put_new(&mut ops, key, &bytes).expect("fits");
+        let bytes = hex::decode(&lines[name]).expect("the sample should be hex");
+        parts::put_new(&mut ops, key, &bytes).expect("the value should fit");
     };
     for (index, name) in (300_u64..).zip(["entry.membership", "entry.blank", "entry.normal"]) {
         put(
@@ -142,21 +153,23 @@ fn an_old_store_can_be_opened() {
         &[b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat(),
         "row.meta",
     );
-    kv.batch(ops).expect("written");
+    kv.batch(ops).expect("the batch should succeed");
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(Runtime::scope(7, async {
         let kv: Arc<dyn Kv> = Arc::new(kv);
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
+        let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
         let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}));
-        let rows = rows.expect("starts");
+        let rows = rows.expect("startup should succeed");
         let mut log = Log::new(kv, flusher);
         use openraft::storage::RaftLogReader;
         assert_eq!(
-            log.try_get_log_entries(300..303).await.expect("read"),
+            log.try_get_log_entries(300..303)
+                .await
+                .expect("the read should succeed"),
             entries()
         );
         let vote = log.read_vote().await.expect("read");

@@ -1,9 +1,9 @@
-//! Golden tests of stored bytes: everything that a released program ever wrote must be decoded by every later program
-//! and encoded to the same bytes.
+//! Golden tests of the storage format. Every later release must be able to decode what an earlier release wrote, and
+//! must encode the same values to the same bytes.
 //!
-//! The files beside this one hold one line for each sample, with its name and its bytes in hex. Lines are never
-//! changed or removed. A new kind needs a sample in these tests and a line in a file. To add missing lines, run this
-//! test once with `AMPORA_WRITE_GOLDEN=1`. It never changes existing lines.
+//! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. Lines
+//! are never changed or removed. A new kind of stored value needs a sample in these tests and a line in a file. To add
+//! missing lines, run the tests once with `AMPORA_WRITE_GOLDEN=1`, which never changes existing lines.
 
 mod backup;
 mod history;
@@ -30,6 +30,7 @@ fn path(file: &str) -> PathBuf {
     dir.join("tests/golden").join(file)
 }
 
+/// Returns the hex-encoded bytes of each sample in a golden file, by the name of the sample.
 fn lines(file: &str) -> BTreeMap<String, String> {
     let text = std::fs::read_to_string(path(file)).unwrap_or_default();
     let lines = text.lines().filter_map(|line| line.split_once(' '));
@@ -38,7 +39,7 @@ fn lines(file: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Compares bytes with the line of a sample.
+/// Checks that `bytes` equal the bytes that the golden file records for the sample `name`.
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     let hex = hex::encode(bytes);
     match lines(file).get(name) {
@@ -51,23 +52,28 @@ fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
                 .create(true)
                 .append(true)
                 .open(path(file))
-                .expect("opens");
-            writeln!(out, "{name} {hex}").expect("written");
+                .expect("opening should succeed");
+            writeln!(out, "{name} {hex}").expect("the write should succeed");
         }
         None => panic!("{file} has no line {name}: see the documentation of this test"),
     }
 }
 
-/// Checks that a value is encoded to the bytes of its line and decoded from them.
-fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(
+/// Checks that `value` encodes to the bytes that the golden file records for `name`, and that those bytes decode to
+/// `value`.
+fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     file: &str,
     name: &str,
     kind: EnvelopeKind,
     value: &T,
 ) {
-    check_bytes(file, name, &encode(kind, value).expect("within the limits"));
-    let golden = hex::decode(&lines(file)[name]).expect("hex");
-    let decoded: T = decode(kind, &golden).expect("old bytes can be decoded");
+    check_bytes(
+        file,
+        name,
+        &encode(kind, value).expect("the value should encode"),
+    );
+    let golden = hex::decode(&lines(file)[name]).expect("the sample should be hex");
+    let decoded: T = decode(kind, &golden).expect("the value should decode");
     assert_eq!(
         decoded, *value,
         "{name} of {file} is decoded to another value"
@@ -75,7 +81,7 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(
 }
 
 /// Checks that every kind has a sample, and that every line belongs to a sample.
-fn check_names(file: &str, kinds: &[&str], samples: &[String]) {
+fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
     for kind in kinds {
         assert!(
             samples

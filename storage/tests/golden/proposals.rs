@@ -1,4 +1,4 @@
-//! Log entries with every kind of proposal, and with every variant of the types in them.
+//! Golden test of log entries with every kind of proposal, and with every variant of the types in them.
 
 mod access;
 mod bulk;
@@ -14,7 +14,7 @@ use ampora_raft::records::*;
 use ampora_raft::selector::Selector;
 use ampora_storage::codec::{EnvelopeKind, encode};
 
-use super::{check, check_names};
+use super::{check_coverage, check_round_trip};
 
 const FILE: &str = "proposals.txt";
 
@@ -349,16 +349,16 @@ fn dispatches() -> Vec<Proposal> {
             expires_in_ms: 3_600_000,
         })
     };
-    let mut all: Vec<_> = actions()
+    let mut samples: Vec<_> = actions()
         .into_iter()
         .map(|action| create_dispatch(action, Target::Agent(uid(1))))
         .collect();
-    all.push(create_dispatch(
+    samples.push(create_dispatch(
         Action::Restart,
         Target::Selector(selector()),
     ));
     for cursor in [None, Some(uid(7))] {
-        all.push(Proposal::ExpandDispatch {
+        samples.push(Proposal::ExpandDispatch {
             dispatch: DispatchId(3),
             cursor,
         });
@@ -374,16 +374,16 @@ fn dispatches() -> Vec<Proposal> {
         agent: uid(9),
         to,
     };
-    all.push(Proposal::MarkDeliveries(MarkDeliveries {
+    samples.push(Proposal::MarkDeliveries(MarkDeliveries {
         node: NodeId(1),
         epoch: Epoch(2),
         marks: marks.into_iter().chain(failed).map(mark).collect(),
     }));
-    all.push(Proposal::CancelDispatch {
+    samples.push(Proposal::CancelDispatch {
         dispatch: DispatchId(u64::MAX),
     });
-    all.push(Proposal::ExpireDeliveries { limit: 256 });
-    all
+    samples.push(Proposal::ExpireDeliveries { limit: 256 });
+    samples
 }
 
 fn proposals() -> Vec<Proposal> {
@@ -392,7 +392,7 @@ fn proposals() -> Vec<Proposal> {
         content_type: "text/yaml".into(),
         size: 1_000,
     };
-    let mut all = vec![
+    let mut samples = vec![
         Proposal::Initialize { lineage: u128::MAX },
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
@@ -421,38 +421,38 @@ fn proposals() -> Vec<Proposal> {
             comment: "why".into(),
         }),
     ];
-    all.extend(groups());
-    all.extend(dispatches());
-    all.extend(bulk::proposals());
-    all.extend(
+    samples.extend(groups());
+    samples.extend(dispatches());
+    samples.extend(bulk::proposals());
+    samples.extend(
         [Role::Viewer, Role::Operator, Role::Admin]
             .map(|role| Proposal::PutToken { token: token(role) }),
     );
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(7),
     };
-    all.push(cancel.by_operator("192.0.2.7".into()));
-    all.extend([true, false].map(|begins| Proposal::NoteWallTime { begins }));
-    all.push(Proposal::TrimAudit {
+    samples.push(cancel.by_operator("192.0.2.7".into()));
+    samples.extend([true, false].map(|begins| Proposal::NoteWallTime { begins }));
+    samples.push(Proposal::TrimAudit {
         first: 300,
         count: 256,
     });
-    all.extend(access::reads());
-    all.extend(cluster::proposals());
-    all.extend(changes::agents_and_retention());
-    all.extend(changes::rollouts());
-    all.push(super::last_backup::proposal());
-    all.extend(changes::records());
-    all.push(super::silence::proposal());
-    all.push(super::variables::proposal());
-    all.extend(super::stages::proposals());
-    all.extend(super::regions::proposals());
-    all.extend(access::tokens());
-    all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
+    samples.extend(access::reads());
+    samples.extend(cluster::proposals());
+    samples.extend(changes::agents_and_retention());
+    samples.extend(changes::rollouts());
+    samples.push(super::last_backup::proposal());
+    samples.extend(changes::records());
+    samples.push(super::silence::proposal());
+    samples.push(super::variables::proposal());
+    samples.extend(super::stages::proposals());
+    samples.extend(super::regions::proposals());
+    samples.extend(access::tokens());
+    samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })
     }));
-    all
+    samples
 }
 
 pub(crate) fn entry(proposal: Proposal) -> Entry {
@@ -477,12 +477,12 @@ fn the_format_of_proposals_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for proposal in proposals() {
         let kind = kind(&proposal);
-        let same = names
+        let of_kind = names
             .iter()
             .filter(|name| name.split('.').next() == Some(kind));
-        let name = format!("{kind}.{}", same.count());
+        let name = format!("{kind}.{}", of_kind.count());
         let entry = entry(proposal);
-        check(FILE, &name, EnvelopeKind::LogEntry, &entry);
+        check_round_trip(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
         let encoded = encode(EnvelopeKind::LogEntry, &entry).expect("small").len();
         assert!(
@@ -490,5 +490,5 @@ fn the_format_of_proposals_is_unchanged() {
             "the counted size of {kind} is too small"
         );
     }
-    check_names(FILE, KINDS, &names);
+    check_coverage(FILE, KINDS, &names);
 }

@@ -1,4 +1,4 @@
-//! Samples of the connections to other clusters.
+//! Sample proposals and rows for regions, the other clusters that this cluster is connected to.
 
 use std::sync::Arc;
 

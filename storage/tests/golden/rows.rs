@@ -1,4 +1,4 @@
-//! Rows of every kind with every variant of the types in them, and the bytes of their keys.
+//! Golden test of every kind of stored row, with every variant of the types in them, and of the row keys.
 
 pub(crate) mod access;
 mod audit;
@@ -18,7 +18,7 @@ use ampora_storage::codec::{EnvelopeKind, encode};
 use super::proposals::{
     REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid,
 };
-use super::{check, check_bytes, check_names};
+use super::{check_bytes, check_coverage, check_round_trip};
 
 const FILE: &str = "rows.txt";
 const KEYS: &str = "keys.txt";
@@ -284,7 +284,9 @@ fn deliveries() -> Vec<Delivery> {
 }
 
 fn op_outcomes() -> Vec<OpOutcome> {
-    let session = agents()[0].session.expect("owned");
+    let session = agents()[0]
+        .session
+        .expect("the agent should have a session");
     vec![
         OpOutcome::Granted {
             fence: Fence(3),
@@ -417,19 +419,20 @@ fn the_format_of_rows_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for row in rows() {
         let kind = kind(&row);
-        let same = names
+        let of_kind = names
             .iter()
             .filter(|name| name.split('.').next() == Some(kind));
-        let name = format!("{kind}.{}", same.count());
-        check(FILE, &name, EnvelopeKind::Row, &row);
+        let name = format!("{kind}.{}", of_kind.count());
+        check_round_trip(FILE, &name, EnvelopeKind::Row, &row);
         names.push(name);
     }
-    check_names(FILE, KINDS, &names);
+    check_coverage(FILE, KINDS, &names);
 }
 
 #[test]
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
+        // `record_bytes` does not count the 13 bytes of the envelope
         let encoded = encode(EnvelopeKind::Row, &agent).expect("small").len() - 13;
         assert!(encoded <= record_bytes(&agent), "{encoded}");
     }
@@ -478,5 +481,5 @@ fn the_format_of_keys_is_unchanged() {
         assert_eq!(RowKey::from_bytes(&key.to_bytes()), Some(key));
         names.push(name);
     }
-    check_names(KEYS, KINDS, &names);
+    check_coverage(KEYS, KINDS, &names);
 }

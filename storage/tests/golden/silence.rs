@@ -1,4 +1,4 @@
-//! Samples of the silence of agents.
+//! A sample record and proposal for agents that have stopped sending messages.
 
 use ampora_raft::ids::Fence;
 use ampora_raft::proposal::{Proposal, SilenceNote};

@@ -53,7 +53,7 @@ fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
 }
 
 pub(crate) fn proposals() -> Vec<Proposal> {
-    let mut all = vec![Proposal::StartRollout(Box::new(StartRollout {
+    let mut samples = vec![Proposal::StartRollout(Box::new(StartRollout {
         group: "edge".into(),
         configuration: "conf".into(),
         version: Some(2),
@@ -76,7 +76,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         .map(RolloutMove::Stage)
         .into_iter()
         .chain([RolloutMove::Fail, RolloutMove::Stage(StageMove::Reopen)]);
-    all.extend(steps.map(|to| {
+    samples.extend(steps.map(|to| {
         Proposal::MoveRollout(MoveRollout {
             group: "edge".into(),
             seen: 300,
@@ -87,8 +87,8 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         RolloutCommand::Advance { stage: Some(2) },
         RolloutCommand::Cancel,
     ];
-    all.extend(commands.map(|to| Proposal::SteerRollout { rollout: ID, to }));
-    all
+    samples.extend(commands.map(|to| Proposal::SteerRollout { rollout: ID, to }));
+    samples
 }
 
 pub(crate) fn rows() -> Vec<Row> {

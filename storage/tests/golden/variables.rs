@@ -1,4 +1,4 @@
-//! Samples of the variables of groups.
+//! A sample proposal and rows for a group's variables, the values that are substituted into its configuration.
 
 use std::sync::Arc;
 

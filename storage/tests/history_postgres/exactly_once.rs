@@ -6,9 +6,9 @@ use ampora_storage::postgres::cursor::events_key;
 use ampora_storage::postgres::export::write_events;
 use futures_util::future::join_all;
 
-use crate::data::{LINEAGE, Store, batch, events, pool, source, write};
+use crate::fixtures::{LINEAGE, Store, batch, events, pool, source, write};
 use crate::postgres::{Listen, Server, Version};
-use crate::proxy::cut_at_commit;
+use crate::proxy::drop_commit_response;
 
 #[tokio::test]
 async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler() {
@@ -18,12 +18,12 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
         for (stream, pool) in [(1, &store.pool), (2, &proxied)] {
-            let mut connection = pool.primary().await.expect("a connection");
+            let mut connection = pool.primary().await.expect("the pool should connect");
             resend_events(&mut connection, stream).await;
             let key = events_key(source(stream).id);
             assert_eq!(store.cursor(&key).await, 160);
         }
-        assert_eq!(store.rows(), (320, 320), "{version:?}");
+        assert_eq!(store.event_counts(), (320, 320), "{version:?}");
     }
 }
 
@@ -36,9 +36,9 @@ async fn resend_events(connection: &mut PooledConnection, stream: u128) {
         (120..=140, 150),
     ] {
         let written = write(connection, source, &events(range)).await;
-        assert_eq!(written.expect("written"), cursor);
+        assert_eq!(written.expect("the write should succeed"), cursor);
     }
-    // the cursor moves past numbers that were dropped, but a batch that starts after a gap is not written
+    // the cursor skips the sequence numbers of dropped events, but a batch that starts beyond the cursor is not written
     let last_events = events(151..=160);
     let parts = [
         (150, 155, &last_events[..2], 155),
@@ -52,14 +52,14 @@ async fn resend_events(connection: &mut PooledConnection, stream: u128) {
             ..batch(source, events)
         };
         let written = write_events(connection, &batch, 30, LINEAGE).await;
-        assert_eq!(written.expect("written"), cursor);
+        assert_eq!(written.expect("the write should succeed"), cursor);
     }
-    // 153 to 155 were reported as dropped and stay missing; other events make up for them in the count
-    let rest = super::data::source(stream + 100);
+    // events 153 to 155 were skipped as dropped; write three events to another stream, so that the total is 160
+    let other_stream = super::fixtures::source(stream + 100);
     assert_eq!(
-        write(connection, rest, &events(1..=3))
+        write(connection, other_stream, &events(1..=3))
             .await
-            .expect("written"),
+            .expect("the write should succeed"),
         3
     );
 }
@@ -67,21 +67,21 @@ async fn resend_events(connection: &mut PooledConnection, stream: u128) {
 #[tokio::test]
 async fn several_exporters_of_one_stream_write_each_event_once() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
-    let all = events(1..=400);
+    let all_events = events(1..=400);
     let exporters = (0..4_usize).map(|number| {
-        let (store, all) = (&store, &all);
+        let (store, all_events) = (&store, &all_events);
         async move {
             let mut connection = store.connection().await;
             for start in (0..400).step_by(25 + number) {
-                let batch = &all[start..(start + 40).min(400)];
+                let batch = &all_events[start..(start + 40).min(400)];
                 write(&mut connection, source(1), batch)
                     .await
-                    .expect("written");
+                    .expect("the write should succeed");
             }
         }
     });
     join_all(exporters).await;
-    assert_eq!(store.rows(), (400, 400));
+    assert_eq!(store.event_counts(), (400, 400));
 }
 
 #[tokio::test]
@@ -90,43 +90,43 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     let mut connection = store.connection().await;
     write(&mut connection, source(1), &events(1..=10))
         .await
-        .expect("written");
+        .expect("the write should succeed");
     // hold the lock of the cursor, so that the next batch waits in the middle of its transaction
     let mut other = store.connection().await;
     let lock_tx = other
         .begin(ampora_storage::postgres::Purpose::Write)
         .await
-        .expect("transaction starts");
+        .expect("the transaction should start");
     lock_tx
         .batch("hold", "UPDATE history_cursor SET seq = seq")
         .await
-        .expect("held");
+        .expect("the batch should succeed");
     let batch = events(11..=20);
     let (written, ()) = tokio::join!(write(&mut connection, source(1), &batch), async {
-        let killed = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
+        let kill_waiter = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
                       WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        while store.sql(killed) == "0" {
+        while store.sql(kill_waiter) == "0" {
             tokio::task::yield_now().await;
         }
     });
-    assert!(written.expect_err("killed").is_transient());
+    assert!(written.expect_err("the write should fail").is_transient());
     drop(lock_tx);
-    assert_eq!(store.rows(), (10, 10));
+    assert_eq!(store.event_counts(), (10, 10));
     let mut connection = store.connection().await;
     assert_eq!(
         write(&mut connection, source(1), &batch)
             .await
-            .expect("written"),
+            .expect("the write should succeed"),
         20
     );
-    assert_eq!(store.rows(), (20, 20));
+    assert_eq!(store.event_counts(), (20, 20));
 }
 
 #[tokio::test]
 async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let server = Server::shared(Version::Newest);
     let store = Store::new(server).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
     let listener = tokio::net::UnixListener::bind(dir.path().join(".s.PGSQL.5432"));
     let socket = server.socket_dir().join(".s.PGSQL.5432");
     let url = format!(
@@ -137,38 +137,38 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let proxied = pool(&url);
     let batch = events(1..=50);
     // the first commit on this connection writes the events, because they refer to no documents
-    let cut = cut_at_commit(listener.expect("a socket"), socket);
+    let proxy = drop_commit_response(listener.expect("the socket should bind"), socket);
     let mut lost_result = None;
     let writing = async {
-        let mut connection = proxied.primary().await.expect("a connection");
+        let mut connection = proxied.primary().await.expect("the pool should connect");
         lost_result = Some(write(&mut connection, source(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own
     write(&mut store.connection().await, source(9), &events(1..=1))
         .await
-        .expect("written");
-    tokio::join!(cut, writing);
-    assert!(lost_result.expect("the write ran").is_err());
+        .expect("the write should succeed");
+    tokio::join!(proxy, writing);
+    assert!(lost_result.expect("the write should have run").is_err());
     let key = events_key(source(1).id);
     assert_eq!(store.cursor(&key).await, 50, "it was committed");
     let mut connection = store.connection().await;
     assert_eq!(
         write(&mut connection, source(1), &batch)
             .await
-            .expect("rewritten"),
+            .expect("the write should succeed"),
         50
     );
-    assert_eq!(store.rows(), (51, 51));
+    assert_eq!(store.event_counts(), (51, 51));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_is_killed_during_and_between_batches_has_each_event_once() {
+async fn each_event_is_stored_once_despite_server_kills() {
     let server = Server::start(Version::Oldest, Listen::Socket, &[]);
     let store = Store::new(&server).await;
-    let mut done = 0;
+    let mut stored = 0;
     let mut killed = 0;
-    while done < 600 {
-        let batch = events(done + 1..=done + 60);
+    while stored < 600 {
+        let batch = events(stored + 1..=stored + 60);
         let mut connection = store.connection().await;
         let kill_server = async {
             // kill the server at a different moment of the transaction each time
@@ -187,12 +187,12 @@ async fn a_server_that_is_killed_during_and_between_batches_has_each_event_once(
         }
         let key = events_key(source(1).id);
         let cursor = store.cursor(&key).await;
-        assert!(written.is_err() || cursor == done + 60);
+        assert!(written.is_err() || cursor == stored + 60);
         assert!(
-            cursor == done || cursor == done + 60,
-            "{cursor} after {done}"
+            cursor == stored || cursor == stored + 60,
+            "{cursor} after {stored}"
         );
-        done = cursor;
+        stored = cursor;
     }
-    assert_eq!(store.rows(), (600, 600));
+    assert_eq!(store.event_counts(), (600, 600));
 }

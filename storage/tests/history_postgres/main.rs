@@ -1,12 +1,12 @@
 //! Writes history to real Postgres servers and reads it.
 
-mod chain;
-mod data;
-mod days;
+mod audit_and_deliveries;
 mod exactly_once;
-mod hostile;
-mod newest;
+mod fixtures;
+mod invalid_bodies;
+mod latest_state;
 mod pages;
+mod partitions;
 #[path = "../../../tests/support/postgres/mod.rs"]
 #[expect(dead_code, reason = "each suite uses a part of the shared code")]
 mod postgres;

@@ -1,7 +1,8 @@
-//! Compares pages with a naive model, and tests the state of the fleet at a past time.
+//! Compares paginated history queries with a scan of all events, and tests queries for the state of all agents at a
+//! past time.
 
 use ampora_raft::ids::Fence;
-use ampora_storage::history::event::{EventKind, Spooled, StreamId};
+use ampora_storage::history::event::{EventKind, SpooledEvent, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
 use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::export::write_events;
@@ -12,7 +13,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::data::{LINEAGE, Store, agent, batch, event, now_ms, pool, source, write};
+use crate::fixtures::{LINEAGE, Store, agent, batch, event, now_ms, pool, source, write};
 use crate::postgres::{Server, Version};
 
 /// Returns a strategy for events over some days, many of them at the same time.
@@ -21,7 +22,7 @@ fn past(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
     prop::collection::vec((0..3_u128, 0..7_usize, at), 120..160)
 }
 
-fn spooled(past: &[(u128, usize, u64)]) -> Vec<Spooled> {
+fn spooled(past: &[(u128, usize, u64)]) -> Vec<SpooledEvent> {
     let events = (1..).zip(past).map(|(seq, (index, kind, at_ms))| {
         let mut entry = event(seq, *at_ms, &format!(r#"{{"n":{seq}}}"#));
         entry.event.agent = agent(*index);
@@ -33,7 +34,7 @@ fn spooled(past: &[(u128, usize, u64)]) -> Vec<Spooled> {
 }
 
 /// Returns all matching items of an agent in the order of pages.
-fn scan(streams: &[Vec<Spooled>], query: &Query) -> Vec<Item> {
+fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
     let mut items = Vec::new();
     for (number, stream) in (1..).zip(streams) {
         for entry in stream {
@@ -50,7 +51,7 @@ fn scan(streams: &[Vec<Spooled>], query: &Query) -> Vec<Item> {
                 kind: event.kind,
                 body: event.body.replace(':', ": "),
             };
-            if event.agent == query.agent && query.wants(&item) {
+            if event.agent == query.agent && query.matches(&item) {
                 items.push(item);
             }
         }
@@ -77,22 +78,29 @@ fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
 }
 
 async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<Item> {
-    let mut all = Vec::new();
+    let mut items = Vec::new();
     loop {
-        let page = history(connection, &query).await.expect("a page");
+        let page = history(connection, &query)
+            .await
+            .expect("the query should succeed");
         assert!(page.len() <= usize::from(query.limit));
         let is_last = page.len() < usize::from(query.limit);
-        all.extend(page);
+        items.extend(page);
         if is_last {
-            return all;
+            return items;
         }
-        query.below = all.last().map(|item: &Item| item.position);
+        query.below = items.last().map(|item: &Item| item.position);
     }
 }
 
 fn sample<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
     let mut runner = TestRunner::new(Config::default());
-    let generate = |_| strategy.new_tree(&mut runner).expect("a value").current();
+    let generate = |_| {
+        strategy
+            .new_tree(&mut runner)
+            .expect("a value should be generated")
+            .current()
+    };
     (0..count).map(generate).collect()
 }
 
@@ -113,11 +121,11 @@ async fn pages_equal_a_scan_of_all_events() {
         for (number, stream) in (1..).zip(&streams) {
             write(&mut connection, source(number), stream)
                 .await
-                .expect("written");
+                .expect("the write should succeed");
         }
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
-        let mut proxied = proxied.primary().await.expect("a connection");
+        let mut proxied = proxied.primary().await.expect("the pool should connect");
         for query in sample(&any_query(base_ms), 40) {
             let scan = scan(&streams, &query);
             assert_eq!(
@@ -126,17 +134,21 @@ async fn pages_equal_a_scan_of_all_events() {
                 "{query:?}"
             );
             let limited = scan.iter().take(query.limit.into());
-            let page = history(&mut proxied, &query).await.expect("a page");
+            let page = history(&mut proxied, &query)
+                .await
+                .expect("the query should succeed");
             assert!(page.iter().eq(limited));
         }
         let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
-        let extent = extent(&mut connection).await.expect("query succeeds");
+        let extent = extent(&mut connection)
+            .await
+            .expect("the query should succeed");
         assert_eq!(extent, times.clone().min().zip(times.max()));
     }
 }
 
 #[tokio::test]
-async fn the_past_state_of_the_fleet_equals_a_fold() {
+async fn the_past_state_consists_of_the_newest_events_at_that_time() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let base_ms = now_ms();
@@ -144,9 +156,9 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
     let stream = spooled(&past);
     write(&mut connection, source(1), &stream)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let written = write_latest(&mut connection, &batch(source(1), &stream), LINEAGE).await;
-    written.expect("written");
+    written.expect("the write should succeed");
     for time_ms in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base_ms - day * DAY_MS - ms)) {
         let mut expected = Vec::new();
         for index in 0..3 {
@@ -174,7 +186,7 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
         loop {
             let (page, next) = fleet_at(&mut connection, time_ms, after, 2)
                 .await
-                .expect("a page");
+                .expect("the query should succeed");
             found.extend(
                 page.into_iter()
                     .map(|snapshot| (snapshot.agent, snapshot.items)),
@@ -188,7 +200,8 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
     }
 }
 
-/// Fences of two clusters cannot be compared, and the wall clocks of two nodes are unreliable.
+/// Events are ordered by cluster first, because the fences of two clusters cannot be compared and the wall clocks of
+/// two nodes may differ.
 #[tokio::test]
 async fn events_of_the_later_cluster_are_newer() {
     let store = Store::new(Server::shared(Version::Newest)).await;
@@ -206,20 +219,26 @@ async fn events_of_the_later_cluster_are_newer() {
     for (stream, events, lineage) in [(1, &before, 1), (2, &after, 2)] {
         let batch = batch(source(stream), events);
         let written = write_events(&mut connection, &batch, 30, lineage).await;
-        written.expect("written");
+        written.expect("the write should succeed");
         let written = write_latest(&mut connection, &batch, lineage).await;
-        written.expect("written");
+        written.expect("the write should succeed");
     }
-    let last = async |connection: &mut PooledConnection| {
+    let newest_kind = async |connection: &mut PooledConnection| {
         let (found, _) = fleet_at(connection, base_ms, None, 9)
             .await
-            .expect("a page");
+            .expect("the query should succeed");
         found[0].items.last().map(|item| item.kind)
     };
-    assert_eq!(last(&mut connection).await, Some(EventKind::Connected));
+    assert_eq!(
+        newest_kind(&mut connection).await,
+        Some(EventKind::Connected)
+    );
     // the same holds if only the latest state is left
     store.sql("DELETE FROM agent_status_history");
-    assert_eq!(last(&mut connection).await, Some(EventKind::Connected));
+    assert_eq!(
+        newest_kind(&mut connection).await,
+        Some(EventKind::Connected)
+    );
     assert_eq!(
         store.sql("SELECT kind FROM agent_latest"),
         EventKind::Connected.as_str()
@@ -227,15 +246,15 @@ async fn events_of_the_later_cluster_are_newer() {
 }
 
 #[tokio::test]
-async fn the_latest_state_replaces_deleted_history() {
+async fn the_latest_state_is_used_if_the_history_is_deleted() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let old = [event(1, 1_000, r#"{"a":"\u0000"}"#)];
     let written = write_latest(&mut connection, &batch(source(1), &old), LINEAGE).await;
-    written.expect("written");
+    written.expect("the write should succeed");
     let (found, next) = fleet_at(&mut connection, 1_000, None, 10)
         .await
-        .expect("a page");
+        .expect("the query should succeed");
     assert_eq!(next, None);
     let [item] = &found[0].items[..] else {
         panic!("{found:?}");
@@ -250,6 +269,6 @@ async fn the_latest_state_replaces_deleted_history() {
     );
     let (found, _) = fleet_at(&mut connection, 999, None, 10)
         .await
-        .expect("a page");
+        .expect("the query should succeed");
     assert_eq!(found, []);
 }

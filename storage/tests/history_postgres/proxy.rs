@@ -6,17 +6,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
 /// Runs until the response to a commit was dropped. Serves one connection at a time.
-pub(crate) async fn cut_at_commit(listener: UnixListener, server: PathBuf) {
+pub(crate) async fn drop_commit_response(listener: UnixListener, server: PathBuf) {
     loop {
-        let (client, _) = listener.accept().await.expect("a client");
+        let (client, _) = listener.accept().await.expect("a client should connect");
         if serve(client, &server).await {
             return;
         }
     }
 }
 
+/// Forwards one connection. Returns `true` if it dropped the response to a commit.
 async fn serve(client: UnixStream, server: &Path) -> bool {
-    let server = UnixStream::connect(server).await.expect("the server");
+    let server = UnixStream::connect(server)
+        .await
+        .expect("the server should accept");
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
     let (mut request, mut response) = (vec![0; 65536], vec![0; 65536]);
@@ -29,14 +32,14 @@ async fn serve(client: UnixStream, server: &Path) -> bool {
                     return false;
                 }
                 is_commit |= request[..count].windows(7).any(|part| part == b"COMMIT\0");
-                to_server.write_all(&request[..count]).await.expect("written");
+                to_server.write_all(&request[..count]).await.expect("the write should succeed");
             }
             count = from_server.read(&mut response) => {
                 let count = count.unwrap_or(0);
                 if is_commit || count == 0 {
                     return is_commit;
                 }
-                to_client.write_all(&response[..count]).await.expect("written");
+                to_client.write_all(&response[..count]).await.expect("the write should succeed");
             }
         }
     }

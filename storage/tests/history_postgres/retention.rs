@@ -1,4 +1,5 @@
-//! Retention: expired data is deleted, other data is kept, and nothing is deleted under a stale fence.
+//! Tests retention: expired data is deleted and other data is kept. A node with a stale fence, whose retention lease
+//! has passed to another node, deletes nothing.
 
 use ampora_storage::history::event::{Document, EventKind};
 use ampora_storage::history::export::Batch;
@@ -11,7 +12,9 @@ use ampora_storage::postgres::partitions::ensure_ahead;
 use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep};
 use ampora_storage::postgres::{Error, Purpose};
 
-use crate::data::{LEASE_FENCE, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
+use crate::fixtures::{
+    LEASE_FENCE, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write,
+};
 use crate::postgres::{Server, Version};
 
 fn keep_days(history_days: u64) -> RetentionPeriods {
@@ -22,7 +25,7 @@ fn keep_days(history_days: u64) -> RetentionPeriods {
     }
 }
 
-const PARTITIONS: &str =
+const COUNT_PARTITIONS: &str =
     "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
 
 #[tokio::test]
@@ -38,12 +41,12 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         events.reverse();
         write(&mut connection, source(1), &events)
             .await
-            .expect("written");
+            .expect("the write should succeed");
         let (from, to) = (today.before(40), today.before(39));
         store.sql(&format!(
             "CREATE TABLE mine PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
         ));
-        // the name follows our scheme, but the bounds do not
+        // this partition is named like a daily one, but it covers two days
         let (from, to, name) = (
             today.before(30),
             today.before(28),
@@ -54,7 +57,7 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         ));
         let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
-            .expect("swept");
+            .expect("the sweep should succeed");
         assert_eq!(
             (swept.partitions, swept.busy, swept.more),
             (4, 0, false),
@@ -62,10 +65,10 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         );
         let left = "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
         assert_eq!(store.sql(left), format!("6|{} 00:00:00", today.before(5)));
-        assert_eq!(store.sql(PARTITIONS), "8");
+        assert_eq!(store.sql(COUNT_PARTITIONS), "8");
         let again = sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
-            .expect("swept");
+            .expect("the sweep should succeed");
         assert_eq!(again, DeletedCounts::default());
     }
 }
@@ -78,26 +81,26 @@ async fn a_stale_fence_changes_nothing() {
     let old = [event(1, today.before(20).start_ms(), "{}")];
     write(&mut connection, source(1), &old)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let newer = LeaseFence {
         fence: 8,
         ..LEASE_FENCE
     };
-    let none = sweep(&mut connection, newer, keep_days(30))
+    let swept_nothing = sweep(&mut connection, newer, keep_days(30))
         .await
-        .expect("swept");
-    assert_eq!(none, DeletedCounts::default());
+        .expect("the sweep should succeed");
+    assert_eq!(swept_nothing, DeletedCounts::default());
     let stale = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await;
     assert!(
         matches!(stale, Err(Error::StaleFence { fence: 7, .. })),
         "{stale:?}"
     );
-    assert_eq!(store.rows(), (1, 1));
+    assert_eq!(store.event_counts(), (1, 1));
     let lease = "SELECT name, fence FROM history_lease";
     assert_eq!(store.sql(lease), "history-retention|8");
     let swept = sweep(&mut connection, newer, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!(swept.partitions, 1);
 }
 
@@ -111,21 +114,21 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
         .collect();
     write(&mut connection, source(1), &recent_events)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let ahead = RetentionPeriods {
         now_ms: now_ms() + 20 * 365 * 86_400_000,
         ..keep_days(30)
     };
     let swept = sweep(&mut connection, LEASE_FENCE, ahead)
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!(swept, DeletedCounts::default());
-    assert_eq!(store.rows().0, 5);
+    assert_eq!(store.event_counts().0, 5);
     assert_eq!(store.cursor(&events_key(source(1).id)).await, 5);
 }
 
 #[tokio::test]
-async fn another_lineage_has_fences_of_its_own() {
+async fn fences_of_different_clusters_are_independent() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
@@ -134,10 +137,10 @@ async fn another_lineage_has_fences_of_its_own() {
         .collect();
     write(&mut connection, source(1), &old)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     sweep(&mut connection, LEASE_FENCE, keep_days(300))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     let other_lineage = LeaseFence {
         lineage: 0xbeef,
         fence: 1,
@@ -148,7 +151,10 @@ async fn another_lineage_has_fences_of_its_own() {
         sweep(&mut connection, LEASE_FENCE, keep_days(5)),
         sweep(&mut other, other_lineage, keep_days(5))
     );
-    let (first, second) = (first.expect("swept"), second.expect("swept"));
+    let (first, second) = (
+        first.expect("the sweep should succeed"),
+        second.expect("the sweep should succeed"),
+    );
     assert!(
         first.partitions + second.partitions <= 8,
         "{first:?} {second:?}"
@@ -156,9 +162,9 @@ async fn another_lineage_has_fences_of_its_own() {
     // one sweep may have dropped a partition that the other one waited for
     let left = sweep(&mut other, other_lineage, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!(first.partitions + second.partitions + left.partitions, 8);
-    assert_eq!(store.rows().0, 0);
+    assert_eq!(store.event_counts().0, 0);
     let leases = "SELECT string_agg(fence::text, ',' ORDER BY fence) FROM history_lease";
     assert_eq!(store.sql(leases), "1,7");
 }
@@ -171,25 +177,25 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
     let old = [event(1, today.before(20).start_ms(), "{}")];
     write(&mut connection, source(1), &old)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let mut reader = store.connection().await;
-    let reading = reader
+    let read_transaction = reader
         .begin(Purpose::Read)
         .await
-        .expect("transaction starts");
-    let rows = reading
+        .expect("the transaction should start");
+    let rows = read_transaction
         .query("read", "SELECT seq FROM agent_status_history", &[])
         .await;
-    assert_eq!(rows.expect("rows").len(), 1);
+    assert_eq!(rows.expect("the query should succeed").len(), 1);
     let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!((swept.partitions, swept.busy), (0, 1));
-    drop(reading);
+    drop(read_transaction);
     drop(reader);
     let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!((swept.partitions, swept.busy), (1, 0));
 }
 
@@ -200,7 +206,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("created");
+        .expect("the partitions should be created");
     let config_event = |seq: u64, days_ago: u64, document: u8, index: u128| {
         let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
         spooled.event.agent = agent(index);
@@ -226,7 +232,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
         };
         write_events(&mut connection, &batch, 30, LINEAGE)
             .await
-            .expect("written");
+            .expect("the events should be written");
     }
     let latest = |from: u64, spooled| Batch {
         from,
@@ -234,10 +240,10 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     };
     write_latest(&mut connection, &latest(0, &events[2..3]), LINEAGE)
         .await
-        .expect("written");
+        .expect("the latest state should be written");
     let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!(swept.documents, 1);
     let left =
         "SELECT string_agg(left(encode(hash, 'hex'), 2), ',' ORDER BY hash) FROM history_documents";
@@ -246,11 +252,11 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     let other = [config_event(5, 1, 2, 2)];
     write_latest(&mut connection, &latest(3, &other), LINEAGE)
         .await
-        .expect("written");
+        .expect("the latest state should be written");
     assert_eq!(
         sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
-            .expect("swept")
+            .expect("the sweep should succeed")
             .documents,
         1
     );
@@ -275,7 +281,7 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
     ];
     write_latest(&mut connection, &batch(source(1), &events), LINEAGE)
         .await
-        .expect("written");
+        .expect("the latest state should be written");
     store.sql(
         "INSERT INTO history_cursor (stream, seq, updated_at) VALUES \
          ('events:old', 5, now() - interval '500 days'), ('audit:old', 5, now() - interval '500 days'), \
@@ -283,7 +289,7 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
     );
     let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!((swept.agents, swept.cursors), (1, 1));
     assert_eq!(store.sql("SELECT count(*) FROM agent_latest"), "2");
     assert_eq!(store.sql("SELECT count(*) FROM history_cursor"), "3");

@@ -1,4 +1,4 @@
-//! Connections to servers that are available, stopped, busy or frozen. No error contains a password.
+//! Tests connections to servers that are available, stopped, busy or frozen, and that no error contains a password.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use ampora_storage::postgres::{Error, PoolStatus, Postgres, Purpose, ServerRole};
 use tokio_postgres::types::Type;
 
+use crate::observer::{TestObserver, TestRow, open, options};
 use crate::postgres::{Listen, PASSWORD, Server, Version};
-use crate::watcher::{Pair, Watcher, open, options};
 
 /// Returns the value of a query with one row and one column.
 async fn query_number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {
@@ -22,9 +22,9 @@ async fn query_number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {
 async fn queries_have_limits_and_are_observed() {
     for version in Version::ALL {
         let database = Server::shared(version).database();
-        let watcher = Arc::new(Watcher::default());
+        let observer = Arc::new(TestObserver::default());
         let mut settings = options(&database.url);
-        settings.observer = Arc::<Watcher>::clone(&watcher);
+        settings.observer = Arc::<TestObserver>::clone(&observer);
         let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
             postgres.status(),
@@ -48,7 +48,7 @@ async fn queries_have_limits_and_are_observed() {
         );
         drop(transaction);
         drop(connection);
-        let queries = watcher.take_queries();
+        let queries = observer.take_queries();
         let names: Vec<&str> = queries.iter().map(|(name, _, _)| *name).collect();
         assert_eq!(names, ["begin", "limits", "limits_seen", "write"]);
         assert!(
@@ -76,7 +76,7 @@ async fn rows_are_copied_and_dropped_transactions_are_rolled_back() {
     transaction.commit().await.unwrap();
     for committed in [true, false] {
         let transaction = connection.begin(Purpose::Write).await.unwrap();
-        let rows: Vec<Pair> = (0..100).map(|n| Pair(n, format!("row {n}"))).collect();
+        let rows: Vec<TestRow> = (0..100).map(|n| TestRow(n, format!("row {n}"))).collect();
         let copy = "COPY t FROM STDIN BINARY";
         let copied = transaction
             .copy("copy", copy, &[Type::INT8, Type::TEXT], &rows)
@@ -113,7 +113,7 @@ async fn a_restarted_server_can_be_used_again() {
         query_number(&postgres, "SELECT 2::bigint").await.unwrap(),
         2
     );
-    // the same with a server that is killed during a transaction
+    // the pool also recovers if the server is killed during a transaction
     let mut connection = postgres.primary().await.unwrap();
     let transaction = connection.begin(Purpose::Write).await.unwrap();
     server.kill();
@@ -156,7 +156,7 @@ async fn waiting_for_a_frozen_server_has_a_time_limit() {
         ),
         "{query_error}"
     );
-    let connect_error = connect_error.err().expect("no server responds");
+    let connect_error = connect_error.err().expect("connecting should time out");
     assert!(
         matches!(
             connect_error,
@@ -209,7 +209,11 @@ async fn an_exhausted_pool_is_an_error() {
     settings.max_pool_size = 1;
     let postgres = Postgres::new(&settings).unwrap();
     let held = postgres.primary().await.unwrap();
-    let error = postgres.primary().await.err().expect("none is left");
+    let error = postgres
+        .primary()
+        .await
+        .err()
+        .expect("the pool should be exhausted");
     assert!(matches!(error, Error::Full { size: 1, .. }), "{error}");
     assert!(error.is_transient());
     drop(held);
@@ -247,9 +251,9 @@ async fn a_statement_that_runs_too_long_is_ended_by_the_server() {
 #[tokio::test]
 async fn connection_errors_have_a_reason_but_no_password() {
     let server = Server::start(Version::Distribution, Listen::Loopback, &[]);
-    let good = server.tcp_url("postgres");
+    let valid_url = server.tcp_url("postgres");
     assert_eq!(
-        query_number(&open(&good), "SELECT 1::bigint")
+        query_number(&open(&valid_url), "SELECT 1::bigint")
             .await
             .unwrap(),
         1
@@ -257,27 +261,27 @@ async fn connection_errors_have_a_reason_but_no_password() {
     let port = server.port();
     let cases = [
         (
-            good.replace(PASSWORD, "hunter2wrong"),
+            valid_url.replace(PASSWORD, "hunter2wrong"),
             false,
             "password authentication failed",
         ),
         (
-            good.replace(&format!(":{PASSWORD}"), ""),
+            valid_url.replace(&format!(":{PASSWORD}"), ""),
             false,
             "password missing",
         ),
         (
-            format!("{}/nowhere", good.rsplit_once('/').unwrap().0),
+            format!("{}/nowhere", valid_url.rsplit_once('/').unwrap().0),
             false,
             "database \"nowhere\" does not exist (3D000)",
         ),
         (
-            good.replace(&port.to_string(), "1"),
+            valid_url.replace(&port.to_string(), "1"),
             true,
             "127.0.0.1:1/postgres is unavailable",
         ),
         (
-            good.replace("127.0.0.1", "nowhere.invalid"),
+            valid_url.replace("127.0.0.1", "nowhere.invalid"),
             true,
             "nowhere.invalid",
         ),

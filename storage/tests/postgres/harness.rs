@@ -1,4 +1,5 @@
-//! Tests of the test servers: starting, replication, a pooler, stopping and restarting.
+//! Tests the harness that runs Postgres for other tests: starting, stopping and restarting servers, replicas and
+//! poolers.
 
 use crate::postgres::{Listen, Server, Version};
 
@@ -8,13 +9,13 @@ fn a_database_of_each_version_responds() {
         let server = Server::shared(version);
         let database = server.database();
         let number = server.sql(&database.name, "SHOW server_version_num");
-        let number: u32 = number.parse().expect("a number");
+        let number: u32 = number.parse().expect("the value should be a number");
         assert!(number / 10_000 == major || version == Version::Distribution);
     }
 }
 
 #[test]
-fn a_replica_follows_and_both_servers_can_be_restarted() {
+fn a_replica_keeps_replicating_after_its_primary_restarts() {
     let primary = Server::start(Version::Newest, Listen::Loopback, &[]);
     let replica = primary.replica(Listen::Socket);
     primary.stop();
@@ -22,9 +23,9 @@ fn a_replica_follows_and_both_servers_can_be_restarted() {
     primary.kill();
     primary.start_again();
     primary.sql("postgres", "CREATE TABLE t (n int)");
-    let follows = || replica.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
+    let has_replicated = || replica.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
     for _ in 0..1_000 {
-        if follows() {
+        if has_replicated() {
             return;
         }
         std::thread::park_timeout(std::time::Duration::from_millis(10));

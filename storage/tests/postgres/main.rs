@@ -4,6 +4,7 @@
 
 mod connections;
 mod harness;
+mod observer;
 mod pooled;
 #[path = "../../../tests/support/postgres/mod.rs"]
 #[expect(dead_code, reason = "each suite uses a part of the shared code")]
@@ -11,4 +12,3 @@ mod postgres;
 mod reading;
 mod schema;
 mod tls;
-mod watcher;

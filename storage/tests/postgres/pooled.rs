@@ -5,8 +5,8 @@ use std::time::Duration;
 use ampora_storage::postgres::{Error, Postgres, Purpose};
 use tokio_postgres::types::Type;
 
+use crate::observer::{TestRow, open};
 use crate::postgres::{Server, Version, sql_at};
-use crate::watcher::{Pair, open};
 
 /// Does the same as a history batch: locks a row, runs statements with parameters, and copies rows.
 async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
@@ -22,8 +22,8 @@ async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
         .query("lock", lock, &[(&stream, Type::TEXT)])
         .await?;
     let seq: i64 = rows[0].get(0);
-    let rows: Vec<Pair> = (seq + 1..=seq + 5)
-        .map(|n| Pair(n, stream.clone()))
+    let rows: Vec<TestRow> = (seq + 1..=seq + 5)
+        .map(|n| TestRow(n, stream.clone()))
         .collect();
     let copy = "COPY t (n, s) FROM STDIN BINARY";
     transaction
@@ -35,11 +35,12 @@ async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
     transaction.commit().await
 }
 
-/// A lock that is held until two transactions wait for it.
+/// The SQL function that takes an advisory lock. The test holds the lock until two transactions wait for it.
 const LOCK: &str = "pg_advisory_xact_lock";
 
-/// Prepares statements and keeps the backend occupied until another client has got another backend.
-fn leave_statements(url: &str) {
+/// Prepares statements on a backend (a Postgres server process), then waits for the lock. This keeps the backend
+/// occupied, so the pooler gives the next client another one.
+fn leave_prepared_statements(url: &str) {
     let mut sql = String::new();
     for number in 0..1_000 {
         sql += &format!("PREPARE s{number} AS SELECT 1; ");
@@ -49,11 +50,11 @@ fn leave_statements(url: &str) {
 
 /// Waits until two backends wait for the lock. Returns `false` on timeout.
 fn await_two_waiters(server: &Server, database: &str) -> bool {
-    let waiting = "SELECT count(*) FROM pg_stat_activity \
+    let count_waiters = "SELECT count(*) FROM pg_stat_activity \
          WHERE datname = current_database() AND wait_event_type = 'Lock' AND wait_event = 'advisory'";
     (0..1_500).any(|_| {
         std::thread::park_timeout(Duration::from_millis(20));
-        server.sql(database, waiting) == "2"
+        server.sql(database, count_waiters) == "2"
     })
 }
 
@@ -66,11 +67,11 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
         server.sql(&database.name, "CREATE TABLE t (n bigint, s text)");
         let pooler = server.pooler("transaction", 2);
         let url = pooler.url(&database.name);
-        // prepared statements of other processes have the same names as ours and remain on a shared backend
-        std::thread::scope(|both| {
+        // other clients can leave prepared statements on a shared backend, with the same names as this client would use
+        std::thread::scope(|scope| {
             let held = server.hold(&database.name, &format!("SELECT {LOCK}(7)"));
-            both.spawn(|| leave_statements(&url));
-            both.spawn(|| leave_statements(&url));
+            scope.spawn(|| leave_prepared_statements(&url));
+            scope.spawn(|| leave_prepared_statements(&url));
             let has_two_waiters = await_two_waiters(server, &database.name);
             drop(held);
             assert!(has_two_waiters, "each client has a backend of its own");
@@ -84,6 +85,7 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
             }
         });
         futures_util::future::join_all(work).await;
+        // 4 nodes wrote 10 batches of 5 rows each
         assert_eq!(server.sql(&database.name, "SELECT count(*) FROM t"), "200");
         let cursor_sum = "SELECT sum(seq) FROM history_cursor";
         assert_eq!(server.sql(&database.name, cursor_sum), "200");

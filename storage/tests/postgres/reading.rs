@@ -1,5 +1,4 @@
-//! Tests the selection of a server for read queries, with a real replica that follows, stops replaying, stops and
-//! restarts.
+//! Tests whether read queries go to the primary or to a real replica that is up to date, paused, stopped or restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +6,11 @@ use std::time::Duration;
 use ampora_storage::postgres::reader::{BEHIND_MAX, REPLICA_CHECK_INTERVAL, ReplicaState};
 use ampora_storage::postgres::{Postgres, Purpose, ServerRole};
 
+use crate::observer::{TestObserver, open, options};
 use crate::postgres::{Listen, PASSWORD, Server, Version};
-use crate::watcher::{Watcher, open, options};
 
-/// Checks repeatedly until the state is as expected, because replay may be slow on a busy machine. The clock of the
-/// node stands still.
+/// Repeats the replica check until it returns `expected`, because replay may be slow on a busy machine. The client's
+/// manual clock does not advance meanwhile.
 async fn check_until(postgres: &Postgres, expected: ReplicaState) {
     for _ in 0..500 {
         if postgres.check_replica().await == expected {
@@ -22,8 +21,8 @@ async fn check_until(postgres: &Postgres, expected: ReplicaState) {
     panic!("the replica is {:?}, not {expected:?}", postgres.replica());
 }
 
-/// Checks servers that are running. Repeats the check if a server did not respond in time, because nothing was
-/// learned then.
+/// Runs the replica check while both servers are running. Repeats it if a server did not respond in time, because that
+/// result is inconclusive.
 async fn check_replica(postgres: &Postgres) -> ReplicaState {
     check_ignoring(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
 }
@@ -62,10 +61,10 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
     for version in [Version::Oldest, Version::Newest] {
         let primary = Server::start(version, Listen::Socket, &[]);
         let replica = primary.replica(Listen::Socket);
-        let watcher = Arc::new(Watcher::default());
+        let observer = Arc::new(TestObserver::default());
         let mut settings = options(&primary.url("postgres"));
         settings.read_url = Some(replica.url("postgres"));
-        settings.observer = Arc::<Watcher>::clone(&watcher);
+        settings.observer = Arc::<TestObserver>::clone(&observer);
         let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
             read_target(&postgres).await,
@@ -75,17 +74,17 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         check_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(read_target(&postgres).await, ServerRole::Replica);
         // an hour without writes
-        watcher.advance(Duration::from_secs(3600));
+        observer.advance(Duration::from_secs(3600));
         check_until(&postgres, ReplicaState::Fresh).await;
 
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
         primary.sql("postgres", "CREATE TABLE t (n int)");
         for _ in 0..BEHIND_MAX.as_secs() / REPLICA_CHECK_INTERVAL.as_secs() {
-            watcher.advance(REPLICA_CHECK_INTERVAL);
+            observer.advance(REPLICA_CHECK_INTERVAL);
             assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
         }
-        watcher.advance(REPLICA_CHECK_INTERVAL);
+        observer.advance(REPLICA_CHECK_INTERVAL);
         assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
         assert_eq!(read_target(&postgres).await, ServerRole::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
@@ -105,7 +104,7 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         let seen = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
         assert_eq!(seen, ReplicaState::Alone);
         assert_eq!(read_target(&postgres).await, ServerRole::Replica);
-        let seen = watcher.take_queries();
+        let seen = observer.take_queries();
         for target in [ServerRole::Primary, ServerRole::Replica] {
             assert!(
                 seen.iter()
@@ -123,20 +122,20 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     settings.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&settings).unwrap();
     check_until(&postgres, ReplicaState::Fresh).await;
-    // a reader before the next check must not wait long; one of three is enough, because the machine may pause
-    let mut is_prompt = false;
+    // a read before the next check must not wait long; one fast read in three is enough, because the machine may stall
+    let mut was_fast = false;
     for _ in 0..3 {
         replica.freeze();
         let reader = tokio::time::timeout(Duration::from_secs(10), read_target(&postgres)).await;
         if let Ok(target) = reader {
             assert_eq!(target, ServerRole::Primary);
-            is_prompt = true;
+            was_fast = true;
             break;
         }
         replica.thaw();
         check_until(&postgres, ReplicaState::Fresh).await;
     }
-    assert!(is_prompt, "three readers had to wait");
+    assert!(was_fast, "three readers had to wait");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
     assert_eq!(read_target(&postgres).await, ServerRole::Primary);
     replica.thaw();
@@ -147,10 +146,10 @@ async fn a_frozen_replica_is_detected_by_one_check() {
 async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
     let replica = primary.replica(Listen::Socket);
-    let watcher = Arc::new(Watcher::default());
+    let observer = Arc::new(TestObserver::default());
     let mut settings = options(&primary.url("postgres"));
     settings.read_url = Some(replica.url("postgres"));
-    settings.observer = Arc::<Watcher>::clone(&watcher);
+    settings.observer = Arc::<TestObserver>::clone(&observer);
     let postgres = Postgres::new(&settings).unwrap();
     check_until(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
@@ -159,17 +158,18 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
         "ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'",
     );
     replica.sql("postgres", "SELECT pg_reload_conf()");
-    let is_cut = || replica.sql("postgres", "SELECT count(*) FROM pg_stat_wal_receiver") == "0";
+    let is_disconnected =
+        || replica.sql("postgres", "SELECT count(*) FROM pg_stat_wal_receiver") == "0";
     for _ in 0..500 {
-        if is_cut() {
+        if is_disconnected() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(is_cut());
+    assert!(is_disconnected());
     primary.sql("postgres", "CREATE TABLE t (n int)");
     check_replica(&postgres).await;
-    watcher.advance(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
+    observer.advance(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
     assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
     assert_eq!(read_target(&postgres).await, ServerRole::Primary);
 }
@@ -191,8 +191,8 @@ async fn the_primary_is_found_among_several_hosts_of_a_url() {
         transaction.commit().await
     };
     write("CREATE TABLE t (n int)").await.unwrap();
-    let follows = || new.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
-    while !follows() {
+    let has_replicated = || new.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
+    while !has_replicated() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     old.stop();

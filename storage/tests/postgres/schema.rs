@@ -3,8 +3,8 @@
 use ampora_storage::postgres::schema::{Migrated, known_version};
 use ampora_storage::postgres::{Error, Purpose};
 
+use crate::observer::open;
 use crate::postgres::{Server, Version};
-use crate::watcher::open;
 
 /// Counts the advisory locks of this database, because other databases have their own.
 const LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \
@@ -17,14 +17,20 @@ async fn a_repeated_migration_changes_nothing() {
         let server = Server::shared(version);
         let database = server.database();
         let postgres = open(&database.url);
-        let known = known_version();
+        let latest = known_version();
         let error = postgres.check().await.unwrap_err();
         assert!(
             matches!(error, Error::SchemaOlder { found: 0, .. }),
             "{error}"
         );
         let first = postgres.migrate().await.unwrap();
-        assert_eq!(first, Migrated { from: 0, to: known });
+        assert_eq!(
+            first,
+            Migrated {
+                from: 0,
+                to: latest
+            }
+        );
         server.sql(
             &database.name,
             "INSERT INTO history_cursor VALUES ('events:1', 7)",
@@ -33,14 +39,14 @@ async fn a_repeated_migration_changes_nothing() {
         assert_eq!(
             second,
             Migrated {
-                from: known,
-                to: known
+                from: latest,
+                to: latest
             }
         );
-        assert_eq!(postgres.check().await.unwrap(), known);
+        assert_eq!(postgres.check().await.unwrap(), latest);
         assert_eq!(
             server.sql(&database.name, HISTORY),
-            format!("{known}|{known}")
+            format!("{latest}|{latest}")
         );
         assert_eq!(
             server.sql(&database.name, "SELECT seq FROM history_cursor"),
@@ -66,11 +72,11 @@ async fn only_one_of_many_nodes_migrates() {
         results.2.unwrap().from,
     ];
     from.sort_unstable();
-    let known = known_version();
-    assert_eq!(from, [0, known, known]);
+    let latest = known_version();
+    assert_eq!(from, [0, latest, latest]);
     assert_eq!(
         server.sql(&database.name, HISTORY),
-        format!("{known}|{known}")
+        format!("{latest}|{latest}")
     );
 }
 
@@ -157,7 +163,11 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
             continue;
         }
         let error = migrated.unwrap_err();
-        assert!(matches!(error, Error::Pooled { .. }), "{}", error.reason());
+        assert!(
+            matches!(error, Error::BehindPooler { .. }),
+            "{}",
+            error.reason()
+        );
         assert!(error.to_string().contains("`ampora migrate`"));
         assert_eq!(server.sql(&database.name, LOCKS), "0");
         open(&database.url).migrate().await.unwrap();

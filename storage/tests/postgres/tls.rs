@@ -10,8 +10,8 @@ use rcgen::{
 
 use tokio_postgres::SimpleQueryMessage;
 
+use crate::observer::options;
 use crate::postgres::{Listen, Server, Version};
-use crate::watcher::options;
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -42,7 +42,7 @@ impl Authority {
 }
 
 /// Starts a server that supports TLS and requires it for the database `strict`.
-fn with_tls(version: Version, authority: &Authority, name: &str) -> Server {
+fn start_tls_server(version: Version, authority: &Authority, name: &str) -> Server {
     let server = Server::start(version, Listen::Loopback, &[]);
     let (certificate, key) = authority.issue(name);
     server.sql("postgres", "CREATE DATABASE strict");
@@ -58,6 +58,7 @@ fn with_tls(version: Version, authority: &Authority, name: &str) -> Server {
     server
 }
 
+/// Connects to the server and returns whether the connection is encrypted.
 async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
     let mut settings = options(url);
     settings.tls = tls;
@@ -65,9 +66,9 @@ async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let purpose = ampora_storage::postgres::Purpose::Read;
     let rows = connection.without_transaction("ssl", purpose, sql).await?;
-    let is_on =
+    let is_ssl_on =
         |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
-    Ok(rows.into_iter().any(is_on))
+    Ok(rows.into_iter().any(is_ssl_on))
 }
 
 fn write_pem(dir: &Path, name: &str, pem: &str) -> String {
@@ -77,14 +78,14 @@ fn write_pem(dir: &Path, name: &str, pem: &str) -> String {
 }
 
 #[tokio::test]
-async fn each_mode_verifies_what_it_promises() {
-    let ours = Authority::new("ours.example");
-    let theirs = Authority::new("theirs.example");
+async fn each_tls_mode_performs_its_certificate_checks() {
+    let server_ca = Authority::new("ours.example");
+    let other_ca = Authority::new("theirs.example");
     let dir = tempfile::tempdir().unwrap();
-    let ours_file = write_pem(dir.path(), "ours.pem", &ours.pem);
-    let theirs_file = write_pem(dir.path(), "theirs.pem", &theirs.pem);
+    let ca_file = write_pem(dir.path(), "ours.pem", &server_ca.pem);
+    let other_file = write_pem(dir.path(), "theirs.pem", &other_ca.pem);
     for version in Version::ALL {
-        let server = with_tls(version, &ours, "db.example");
+        let server = start_tls_server(version, &server_ca, "db.example");
         let url = |host: &str, database: &str, root: &str| {
             let url = server.tcp_url(database).replace("127.0.0.1", host);
             let root = if root.is_empty() {
@@ -102,25 +103,25 @@ async fn each_mode_verifies_what_it_promises() {
             Some(SslSetting::Require),
         );
         for (url, tls) in [
-            (named(&ours_file), full),
-            (named(&ours_file), ca),
-            (misnamed(&ours_file), ca),
+            (named(&ca_file), full),
+            (named(&ca_file), ca),
+            (misnamed(&ca_file), ca),
             (named(""), require),
-            (misnamed(&ours_file), require),
-            (named(&ours_file) + "&sslmode=verify-full", None),
+            (misnamed(&ca_file), require),
+            (named(&ca_file) + "&sslmode=verify-full", None),
         ] {
             let is_encrypted = connect(&url, tls).await;
             assert!(is_encrypted.unwrap_or_else(|error| panic!("{tls:?}: {}", error.reason())));
         }
         for (url, tls, server_error) in [
-            (misnamed(&ours_file), full, "not valid for name"),
-            (named(&theirs_file), full, "UnknownIssuer"),
-            (named(&theirs_file), ca, "UnknownIssuer"),
-            (named(&theirs_file), require, "UnknownIssuer"),
+            (misnamed(&ca_file), full, "not valid for name"),
+            (named(&other_file), full, "UnknownIssuer"),
+            (named(&other_file), ca, "UnknownIssuer"),
+            (named(&other_file), require, "UnknownIssuer"),
             (named(""), full, "UnknownIssuer"),
             (named(""), ca, "UnknownIssuer"),
             (
-                misnamed(&ours_file) + "&sslmode=verify-full",
+                misnamed(&ca_file) + "&sslmode=verify-full",
                 None,
                 "not valid for name",
             ),

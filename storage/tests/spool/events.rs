@@ -1,5 +1,5 @@
-//! Generates events and documents that cover the relevant differences: agents, kinds, equal and decreasing fences and
-//! times, and bodies below and above the value limit of the store.
+//! Generates random events and documents. They vary in agent, kind, fence and time, and their bodies are smaller or
+//! larger than the maximum size of one stored value.
 
 use std::sync::Arc;
 

@@ -1,16 +1,16 @@
-//! The invariant `history_exactly_once`: every flushed event is in the sink exactly once, or counted as removed by
-//! shrinking.
+//! Tests the invariant `history_exactly_once`: every flushed event either reaches the sink exactly once, or is counted
+//! as removed when the spool shrinks to its size limit.
 //!
 //! Events that were not flushed are never exported, and the latest state matches the events.
 //!
-//! These faults were introduced deliberately and are detected:
-//! - a cursor that moves before the write
+//! The tests detected each of these bugs when it was introduced deliberately:
+//! - advancing a cursor before the write
 //! - exporting events that are not flushed
-//! - trimming up to the larger cursor
+//! - trimming the spool up to the larger of the two cursors instead of the smaller
 //! - reusing the numbers of a stream after a crash
 //! - a flush that does nothing
 //! - splitting a batch
-//! - removing a document with the first of two events, or never
+//! - removing a document while a second event still refers to it, or never removing it
 //! - a latest state ahead of the events, or ordered by number instead of fence
 //! - shrinking that is not durable, or that removes events on their way to the sink
 
@@ -29,12 +29,12 @@ enum Step {
     Append(Vec<Event>),
     Flush,
     Export,
-    FailurePoint(Option<(u8, FailurePoint)>),
+    FailSink(Option<(u8, FailurePoint)>),
     Shrink(u64, ShrinkPolicy),
     Reopen,
     Crash(usize),
-    Copy,
-    Restore,
+    CopyDisk,
+    RestoreDisk,
 }
 
 fn fault() -> impl Strategy<Value = Step> {
@@ -42,7 +42,7 @@ fn fault() -> impl Strategy<Value = Step> {
         0..3_u8,
         select(&[FailurePoint::Before, FailurePoint::After][..]),
     );
-    proptest::option::of(fault).prop_map(Step::FailurePoint)
+    proptest::option::of(fault).prop_map(Step::FailSink)
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -61,7 +61,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (1..9_u64, policy).prop_map(|(eighths, policy)| Step::Shrink(eighths, policy)),
         1 => Just(Step::Reopen),
         2 => (0..12_usize).prop_map(Step::Crash),
-        1 => Just(Step::Copy),
+        1 => Just(Step::CopyDisk),
     ]
 }
 
@@ -98,12 +98,12 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::Append(events) => world.append(&events),
             Step::Flush => world.flush(),
             Step::Export => drop(world.export()),
-            Step::FailurePoint(fault) => world.fail_sink(fault),
+            Step::FailSink(fault) => world.fail_sink(fault),
             Step::Shrink(eighths, policy) => world.shrink(eighths, policy),
             Step::Reopen => world.reopen(),
             Step::Crash(survivors) => world.crash(survivors),
-            Step::Copy => world.copy(),
-            Step::Restore => world.restore(),
+            Step::CopyDisk => world.copy_disk(),
+            Step::RestoreDisk => world.restore_disk(),
         }
         world.check();
     }
@@ -123,14 +123,14 @@ proptest! {
     }
 
     #[test]
-    fn a_disk_that_is_reset_repeats_no_event(
+    fn restoring_an_older_disk_exports_no_event_twice(
         limits in limits(),
         export_limits in export_limits(),
         before in prop::collection::vec(step(), 1..20),
         between in prop::collection::vec(step(), 1..20),
         after in prop::collection::vec(step(), 1..20),
     ) {
-        let steps = [before, vec![Step::Copy], between, vec![Step::Restore], after];
+        let steps = [before, vec![Step::CopyDisk], between, vec![Step::RestoreDisk], after];
         run(limits, export_limits, steps.concat());
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of single rules of the exporter.
+//! Tests individual behaviors of the exporter, which copies events from the on-disk spool to a sink.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use super::sink::{FailurePoint, ModelSink};
 
 fn open(kv: &CrashKv, number: u128) -> Spool {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits).expect("opens")
+    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits)
+        .expect("the spool should open")
 }
 
 fn append_and_flush(spool: &Spool, events: u128) {
@@ -26,8 +27,10 @@ fn append_and_flush(spool: &Spool, events: u128) {
         document: None,
     };
     let events: Vec<Event> = (1..=events).map(event).collect();
-    spool.append(&events, &[]).expect("appended");
-    spool.flush().expect("flushed");
+    spool
+        .append(&events, &[])
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
 }
 
 fn limits(events: usize, latest_steps: u32) -> ExportLimits {
@@ -40,14 +43,14 @@ fn limits(events: usize, latest_steps: u32) -> ExportLimits {
 
 fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<ExportStep, SinkError> {
     let step = exporter.step(spool, sink).now_or_never();
-    step.expect("the model never blocks")
+    step.expect("the model sink should not block")
 }
 
 /// Exports everything. Returns how many events the sink received and then lost permanently.
 fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     let mut lost = 0;
     loop {
-        let progress = step(exporter, spool, sink).expect("step succeeds");
+        let progress = step(exporter, spool, sink).expect("the step should succeed");
         lost += progress.set_back;
         if !progress.more {
             return lost;
@@ -55,7 +58,7 @@ fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     }
 }
 
-fn numbers(sink: &ModelSink) -> Vec<u64> {
+fn exported_seqs(sink: &ModelSink) -> Vec<u64> {
     let tables = sink.tables.lock();
     tables.events.iter().map(|(_, seq, _)| *seq).collect()
 }
@@ -69,7 +72,7 @@ fn cursors_are_read_once_and_again_after_an_error() {
     for _ in 0..2 {
         assert_eq!(
             step(&mut exporter, &spool, &sink)
-                .expect("step succeeds")
+                .expect("the step should succeed")
                 .exported,
             2
         );
@@ -81,12 +84,12 @@ fn cursors_are_read_once_and_again_after_an_error() {
     // the response was lost, but the event was stored
     assert_eq!(
         step(&mut exporter, &spool, &sink)
-            .expect("step succeeds")
+            .expect("the step should succeed")
             .exported,
         1
     );
     assert_eq!(sink.tables.lock().cursor_requests, 2);
-    assert_eq!(numbers(&sink), [1, 2, 3, 4, 5]);
+    assert_eq!(exported_seqs(&sink), [1, 2, 3, 4, 5]);
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn exported_events_are_reported_once_despite_failures() {
             Err(_) => failed += 1,
         }
     }
-    assert_eq!((reported, numbers(&sink).len()), (9, 9));
+    assert_eq!((reported, exported_seqs(&sink).len()), (9, 9));
     assert!(failed > 4, "{failed}");
 }
 
@@ -123,7 +126,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     sink.tables.lock().fault = None;
     let sizes = [2, 4, 8, 8].map(|size| {
         let exported = step(&mut exporter, &spool, &sink)
-            .expect("step succeeds")
+            .expect("the step should succeed")
             .exported;
         (exported, size)
     });
@@ -144,7 +147,7 @@ fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
     append_and_flush(&spool, 6);
     let latest = |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
     let seen = [0, 0, 0, 4, 4, 4].map(|expected| {
-        step(&mut exporter, &spool, &sink).expect("step succeeds");
+        step(&mut exporter, &spool, &sink).expect("the step should succeed");
         (latest(&sink, 1), expected)
     });
     assert!(
@@ -154,11 +157,14 @@ fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
     assert_eq!(spool.events(), 2, "events below both cursors are trimmed");
     let spool = open(&kv, 2);
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
     assert_eq!(latest(&sink, 1), 6);
-    assert_eq!(spool.streams(9).expect("read"), [spool.current()]);
+    assert_eq!(
+        spool.streams(9).expect("the streams should be listed"),
+        [spool.current()]
+    );
 }
 
 #[test]
@@ -169,34 +175,34 @@ fn settle_writes_the_pending_latest_state_at_once() {
     append_and_flush(&spool, 3);
     let latest = || sink.tables.lock().cursors(StreamId(1)).latest;
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
     assert_eq!(latest(), 0);
     exporter.settle();
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
     assert_eq!((latest(), spool.events()), (3, 0));
-    // only once: nothing is pending any more
+    // `settle` takes effect only once, so the next event does not update the latest state immediately
     append_and_flush(&spool, 1);
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
     assert_eq!(latest(), 3);
 }
 
-/// A sink that is restored from an older copy receives again what the spool still has.
+/// If the sink is restored from an older copy, the exporter resends the events that the spool still has.
 #[test]
-fn a_sink_that_was_reset_receives_the_remaining_events_again() {
+fn a_restored_sink_receives_the_remaining_events_again() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
     for _ in 0..2 {
-        step(&mut exporter, &spool, &sink).expect("step succeeds");
+        step(&mut exporter, &spool, &sink).expect("the step should succeed");
     }
     {
         let mut tables = sink.tables.lock();
@@ -208,18 +214,18 @@ fn a_sink_that_was_reset_receives_the_remaining_events_again() {
         tables.cursors.insert(StreamId(1), cursors);
     }
     let lost = export_all(&mut exporter, &spool, &sink);
-    assert_eq!(numbers(&sink), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(exported_seqs(&sink), [1, 2, 3, 4, 5, 6]);
     assert_eq!(lost, 0, "the spool had all of them");
 }
 
 #[test]
-fn events_that_neither_the_sink_nor_the_spool_has_are_counted() {
+fn events_missing_from_both_sink_and_spool_are_counted_as_lost() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 1));
     append_and_flush(&spool, 6);
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
     assert_eq!(spool.events(), 0);
@@ -234,7 +240,7 @@ fn events_that_neither_the_sink_nor_the_spool_has_are_counted() {
     }
     append_and_flush(&spool, 3);
     let lost = export_all(&mut exporter, &spool, &sink);
-    assert_eq!((numbers(&sink), lost), (vec![1, 2, 7, 8, 9], 4));
+    assert_eq!((exported_seqs(&sink), lost), (vec![1, 2, 7, 8, 9], 4));
 }
 
 #[test]
@@ -251,10 +257,10 @@ fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
     sink.tables.lock().cursors.insert(StreamId(1), ahead);
     let mut exporter = Exporter::new(limits(2, 1));
     while step(&mut exporter, &spool, &sink)
-        .expect("step succeeds")
+        .expect("the step should succeed")
         .more
     {}
-    assert_eq!(numbers(&sink), [1, 2]);
+    assert_eq!(exported_seqs(&sink), [1, 2]);
     let streams: Vec<StreamId> = {
         let tables = sink.tables.lock();
         tables.events.iter().map(|(stream, ..)| *stream).collect()
@@ -263,28 +269,30 @@ fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
     assert_eq!(spool.events(), 0);
 }
 
-/// The process ends after the write but before the response, and the sink is unavailable when the next process has to
-/// shrink.
+/// The process crashes after the sink stored a batch but before the response arrived. The next process has to shrink
+/// the spool before it can reach the sink.
 #[test]
-fn events_that_may_be_in_the_sink_are_not_counted_by_the_next_process() {
+fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
-    step(&mut exporter, &spool, &sink).expect("step succeeds");
+    step(&mut exporter, &spool, &sink).expect("the step should succeed");
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     kv.crash(0);
     let spool = open(&kv, 2);
     let mut counted = 0;
     loop {
-        let shrunk = spool.shrink_to(0, ShrinkPolicy::Oldest).expect("shrinks");
+        let shrunk = spool
+            .shrink_to(0, ShrinkPolicy::Oldest)
+            .expect("shrinking should succeed");
         counted += shrunk.dropped;
         if !shrunk.more {
             break;
         }
     }
-    assert_eq!(numbers(&sink), [1, 2, 3, 4]);
+    assert_eq!(exported_seqs(&sink), [1, 2, 3, 4]);
     assert_eq!(counted, 2);
 }

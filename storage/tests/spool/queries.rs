@@ -1,5 +1,5 @@
-//! Compares pages of an agent's history with a scan of all events, on every store, with arbitrary wall clocks and
-//! removals.
+//! Compares the pages of an agent's history with a scan of all events. Runs in memory and on disk, with random event
+//! times and removals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::events::{AGENTS, TIMES, agent, documents_of, event, kinds};
 enum Step {
     Append(Vec<Event>),
     Flush,
-    /// Opens a stream with this ID, so that the IDs of later streams may be smaller.
+    /// Reopens the spool with this stream ID, which may be smaller than the IDs of earlier streams.
     Reopen(u16),
     Expire(u64),
     Trim(u64),
@@ -56,7 +56,7 @@ fn expected(
     readable: impl Fn(&Position) -> bool,
     query: &Query,
 ) -> Vec<Item> {
-    let wanted = |(position, (_, event)): &(&Position, &(NodeId, Event))| {
+    let matches_query = |(position, (_, event)): &(&Position, &(NodeId, Event))| {
         readable(position)
             && event.agent == query.agent
             && (query.kinds.is_empty() || query.kinds.contains(&event.kind))
@@ -64,7 +64,7 @@ fn expected(
             && query.until_ms.is_none_or(|until| event.at_ms < until)
             && query.below.is_none_or(|below| **position < below)
     };
-    let items = model.iter().rev().filter(wanted);
+    let items = model.iter().rev().filter(matches_query);
     let item = |(position, (node, event)): (&Position, &(NodeId, Event))| Item {
         position: *position,
         node: *node,
@@ -79,7 +79,7 @@ fn all_pages(spool: &Spool, query: &Query) -> Vec<Item> {
     let mut query = query.clone();
     let mut items = Vec::new();
     loop {
-        let found = spool.query(&query).expect("read");
+        let found = spool.query(&query).expect("the query should succeed");
         assert!(found.items.len() <= usize::from(query.limit));
         items.extend(found.items);
         match found.next {
@@ -99,7 +99,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
         batch_ops: 30,
         step_events: 7,
     };
-    let mut spool = open(kv, 0, limits).expect("opens");
+    let mut spool = open(kv, 0, limits).expect("opening should succeed");
     let mut count = 0;
     let mut model = ReferenceModel::new();
     for step in steps {
@@ -107,7 +107,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
             Step::Append(events) => {
                 spool
                     .append(&events, &documents_of(&events))
-                    .expect("appended");
+                    .expect("the append should succeed");
                 for event in events {
                     count += 1;
                     let position = Position {
@@ -118,7 +118,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                     model.insert(position, (spool.current().node, event));
                 }
             }
-            Step::Flush => drop(spool.flush().expect("flushed")),
+            Step::Flush => drop(spool.flush().expect("the flush should succeed")),
             Step::Reopen(number) => {
                 // an existing ID is rejected, and the current stream continues
                 if let Some(other) = open(kv, number, limits) {
@@ -178,8 +178,8 @@ proptest! {
         steps in prop::collection::vec(step(), 1..30),
         queries in prop::collection::vec(query(), 1..8),
     ) {
-        let dir = tempfile::tempdir().expect("a directory");
-        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opens");
+        let dir = tempfile::tempdir().expect("a temp dir should be created");
+        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opening should succeed");
         let kv: Arc<dyn Kv> = Arc::new(kv);
         run(&kv, steps, &queries);
     }

@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 /// The moment at which a request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailurePoint {
-    /// Before it takes effect.
+    /// The request fails before it takes effect.
     Before,
-    /// After it took effect.
+    /// The request takes effect, but its response is lost.
     After,
 }
 
-/// The stream and number of an event.
+/// The stream and sequence number of an event.
 pub(crate) type EventKey = (StreamId, u64);
 
 pub(crate) type Latest = BTreeMap<(InstanceUid, EventKind), (EventKey, Event)>;
@@ -32,17 +32,17 @@ pub(crate) struct Tables {
     pub(crate) cursors: BTreeMap<StreamId, Cursors>,
     /// Number of requests for cursors.
     pub(crate) cursor_requests: usize,
-    /// Number of requests that still succeed before the failure.
+    /// The number of requests that still succeed, and the point at which every later request fails.
     pub(crate) fault: Option<(u8, FailurePoint)>,
 }
 
-/// The sink.
+/// An in-memory model of the history database.
 #[derive(Debug, Default)]
 pub(crate) struct ModelSink {
     pub(crate) tables: Mutex<Tables>,
 }
 
-/// Keeps the later of two events, or the second one if they are equal.
+/// Stores `event` as the latest of its agent and kind, unless the stored event has a higher fence and time.
 pub(crate) fn keep_newer(latest: &mut Latest, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let stored = latest.get(&key);

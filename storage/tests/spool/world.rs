@@ -1,4 +1,4 @@
-//! The system under test: a node with its disk and a sink, and the expected content of both.
+//! The system under test: a node's disk, spool and exporter, a sink, and a model of what they should contain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use super::sink::{EventKey, FailurePoint, Latest, ModelSink, keep_newer};
 pub(crate) struct World {
     disk: CrashKv,
     /// An earlier copy of the disk.
-    copy: Option<CrashKv>,
+    disk_copy: Option<CrashKv>,
     spool: Spool,
     limits: SpoolLimits,
     sink: ModelSink,
     exporter: Exporter,
     export_limits: ExportLimits,
-    streams: u128,
+    last_stream: u128,
     /// All events that were appended and not lost in a crash.
     appended: BTreeMap<EventKey, Event>,
     /// Number of events in the current stream.
     count: u64,
-    /// The last durable number of each stream, as reported by the spool.
+    /// The last durable sequence number of each stream, as reported by the spool.
     flushed: BTreeMap<StreamId, u64>,
     /// Events that shrinking has reported as removed.
-    counted: BTreeSet<EventKey>,
+    reported_removed: BTreeSet<EventKey>,
     /// Events that were missing on a restored copy of the disk.
     lost_by_restore: BTreeSet<EventKey>,
     /// The expected latest state, based on the events that could be merged.
     latest: Latest,
-    /// Whether an older copy of the disk was restored. It contains events again that were counted as removed, and
-    /// does not know what was sent.
+    /// Whether an older copy of the disk was restored. Such a copy may contain events that were already counted as
+    /// removed, and has no record of later exports.
     is_restored: bool,
     /// Whether the content of the sink is uncertain after a failed step or a crash.
     is_sink_uncertain: bool,
@@ -46,7 +46,8 @@ pub(crate) struct World {
 }
 
 fn open(disk: &CrashKv, number: u128, limits: SpoolLimits) -> Spool {
-    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits).expect("opens")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits)
+        .expect("the spool should open")
 }
 
 impl World {
@@ -54,17 +55,17 @@ impl World {
         let disk = CrashKv::default();
         Self {
             spool: open(&disk, 1, limits),
-            copy: None,
+            disk_copy: None,
             disk,
             limits,
             sink: ModelSink::default(),
             exporter: Exporter::new(export_limits),
             export_limits,
-            streams: 1,
+            last_stream: 1,
             appended: BTreeMap::new(),
             count: 0,
             flushed: BTreeMap::new(),
-            counted: BTreeSet::new(),
+            reported_removed: BTreeSet::new(),
             lost_by_restore: BTreeSet::new(),
             latest: Latest::new(),
             is_restored: false,
@@ -76,7 +77,7 @@ impl World {
     pub(crate) fn append(&mut self, events: &[Event]) {
         self.spool
             .append(events, &documents_of(events))
-            .expect("appended");
+            .expect("the append should succeed");
         for event in events {
             self.count += 1;
             let event_key = (self.spool.current().id, self.count);
@@ -85,7 +86,10 @@ impl World {
     }
 
     pub(crate) fn flush(&mut self) {
-        assert_eq!(self.spool.flush().expect("flushed"), self.count);
+        assert_eq!(
+            self.spool.flush().expect("the flush should succeed"),
+            self.count
+        );
         self.record_flushed();
     }
 
@@ -100,8 +104,8 @@ impl World {
 
     /// Opens the disk in a new process.
     pub(crate) fn reopen(&mut self) {
-        self.streams += 1;
-        self.spool = open(&self.disk, self.streams, self.limits);
+        self.last_stream += 1;
+        self.spool = open(&self.disk, self.last_stream, self.limits);
         self.exporter = Exporter::new(self.export_limits);
         (self.is_sink_uncertain, self.count) = (true, 0);
         self.discard_lost_events();
@@ -113,21 +117,21 @@ impl World {
     }
 
     /// Copies the durable content of the disk.
-    pub(crate) fn copy(&mut self) {
-        self.copy = Some(self.disk.after_crash(0));
+    pub(crate) fn copy_disk(&mut self) {
+        self.disk_copy = Some(self.disk.after_crash(0));
     }
 
     /// Replaces the disk by the copy.
-    pub(crate) fn restore(&mut self) {
-        let Some(copy) = &self.copy else { return };
+    pub(crate) fn restore_disk(&mut self) {
+        let Some(copy) = &self.disk_copy else { return };
         self.disk = copy.after_crash(0);
         self.is_restored = true;
         self.reopen_restored();
     }
 
     fn reopen_restored(&mut self) {
-        self.streams += 1;
-        self.spool = open(&self.disk, self.streams, self.limits);
+        self.last_stream += 1;
+        self.spool = open(&self.disk, self.last_stream, self.limits);
         self.exporter = Exporter::new(self.export_limits);
         (self.is_sink_uncertain, self.is_complete) = (true, false);
         self.count = 0;
@@ -144,17 +148,18 @@ impl World {
             let sink_cursor = self.sink.tables.lock().cursors(event_key.0).events;
             if stored_events.contains(event_key) && event_key.1 > sink_cursor {
                 // the event exists again, and will be exported or counted again
-                self.counted.remove(event_key);
-            } else if !exported.contains(event_key) && !self.counted.contains(event_key) {
+                self.reported_removed.remove(event_key);
+            } else if !exported.contains(event_key) && !self.reported_removed.contains(event_key) {
                 self.lost_by_restore.insert(*event_key);
             }
         }
     }
 
-    /// Stops expecting events that the previous stream lost. The rest is a prefix that includes all flushed events.
+    /// Removes from the model the events that the previous stream lost. The remaining events are a prefix of the stream
+    /// that includes all flushed events.
     fn discard_lost_events(&mut self) {
         let stored_events = self.stored_events();
-        let previous_stream = StreamId(self.streams - 1);
+        let previous_stream = StreamId(self.last_stream - 1);
         let last = stored_events
             .range((previous_stream, 0)..=(previous_stream, u64::MAX))
             .last();
@@ -168,10 +173,14 @@ impl World {
     /// Returns all events that can be read from the spool.
     fn stored_events(&self) -> BTreeSet<EventKey> {
         let mut event_keys = BTreeSet::new();
-        for stream in self.spool.streams(usize::MAX).expect("read") {
+        for stream in self
+            .spool
+            .streams(usize::MAX)
+            .expect("the streams should be listed")
+        {
             assert_eq!(stream.node, NodeId(1));
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
-            for spooled in read.expect("read") {
+            for spooled in read.expect("the read should succeed") {
                 let event_key = (stream.id, spooled.seq);
                 assert_eq!(
                     self.appended.get(&event_key),
@@ -211,7 +220,9 @@ impl World {
             cursors.map(|(id, cursors)| (*id, cursors.latest)).collect()
         };
         let step = self.exporter.step(&self.spool, &self.sink);
-        let progress = step.now_or_never().expect("the model never blocks");
+        let progress = step
+            .now_or_never()
+            .expect("the model sink should not block");
         self.record_flushed();
         match &progress {
             Ok(progress) => self.is_sink_uncertain &= progress.more,
@@ -229,6 +240,7 @@ impl World {
         progress
     }
 
+    /// Shrinks the spool to `eighths`/8 of its size, and checks that the lost events are counted.
     pub(crate) fn shrink(&mut self, eighths: u64, policy: ShrinkPolicy) {
         let unflushed = |world: &Self| {
             let id = world.spool.current().id;
@@ -238,7 +250,10 @@ impl World {
         let mut before = self.stored_events();
         before.extend(unflushed(self));
         let cap = self.spool.bytes() * eighths / 8;
-        let shrunk = self.spool.shrink_to(cap, policy).expect("shrinks");
+        let shrunk = self
+            .spool
+            .shrink_to(cap, policy)
+            .expect("shrinking should succeed");
         self.record_flushed();
         let mut after = self.stored_events();
         after.extend(unflushed(self));
@@ -248,7 +263,7 @@ impl World {
         let counted = shrunk.collapsed + shrunk.dropped;
         assert_eq!(counted + shrunk.exported, removed.len() as u64);
         if self.is_restored {
-            let newly_lost = lost.difference(&self.counted).count();
+            let newly_lost = lost.difference(&self.reported_removed).count();
             assert!(counted >= newly_lost as u64, "{lost:?}");
         } else {
             assert_eq!(
@@ -268,11 +283,11 @@ impl World {
         if !shrunk.more {
             assert!(self.spool.bytes() <= cap || self.is_sink_uncertain || after.is_empty());
         }
-        self.counted.extend(lost);
+        self.reported_removed.extend(lost);
     }
 
-    /// Returns the removed events that were the last of their agent and kind, compared with removed and remaining
-    /// events and with the latest state in the sink.
+    /// Returns the removed events that were the newest of their agent and kind: no removed or remaining event is newer,
+    /// and the sink does not have them as its latest state.
     fn removed_latest_events(
         &self,
         removed: &BTreeSet<EventKey>,
@@ -289,15 +304,15 @@ impl World {
                     && (other.fence, other.at_ms, *event_key) > rank
             };
             let stored = latest.get(&(event.agent, event.kind));
-            let is_known = stored.is_some_and(|(event_key, stored)| {
+            let is_in_sink = stored.is_some_and(|(event_key, stored)| {
                 (stored.fence, stored.at_ms, *event_key) >= rank
             });
-            !is_known && !after.union(removed).any(is_newer)
+            !is_in_sink && !after.union(removed).any(is_newer)
         };
         removed.iter().filter(is_last).copied().collect()
     }
 
-    /// Checks the conditions that always hold.
+    /// Checks the invariants that must hold after every step.
     pub(crate) fn check(&self) {
         let stored_events = self.stored_events();
         let exported = self.exported();
@@ -314,14 +329,14 @@ impl World {
             let places = [
                 &stored_events,
                 &exported,
-                &self.counted,
+                &self.reported_removed,
                 &self.lost_by_restore,
             ];
             let is_somewhere = places.iter().any(|place| place.contains(event_key));
             assert!(is_somewhere || !is_flushed, "{event_key:?} was lost");
             if exported.contains(event_key) {
                 assert!(
-                    !self.counted.contains(event_key),
+                    !self.reported_removed.contains(event_key),
                     "{event_key:?} still exists but was counted as removed"
                 );
             }
@@ -329,13 +344,13 @@ impl World {
         assert_eq!(self.sink.tables.lock().latest, self.latest);
     }
 
-    /// Lets every request succeed until there is nothing left to do.
+    /// Turns off sink failures, exports everything, and checks that the spool is empty.
     pub(crate) fn drain(&mut self) {
         self.fail_sink(None);
         self.flush();
         let mut idle = 0;
         for _ in 0..10_000 {
-            let progress = self.export().expect("nothing fails");
+            let progress = self.export().expect("the export should succeed");
             self.check();
             idle = if progress.more { 0 } else { idle + 1 };
             if idle > self.export_limits.latest_steps {
@@ -344,19 +359,22 @@ impl World {
         }
         assert!(idle > 0, "the export did not finish");
         assert_eq!((self.spool.events(), self.spool.bytes()), (0, 0));
-        let streams = self.spool.streams(9).expect("read");
+        let streams = self.spool.streams(9).expect("the streams should be listed");
         assert_eq!(streams, [self.spool.current()], "other streams are removed");
         use ampora_storage::kv::Kv;
-        let left = self.disk.range(b"a", b"z", 99).expect("read");
+        let left = self
+            .disk
+            .range(b"a", b"z", 99)
+            .expect("the scan should succeed");
         let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
-        let of_stream = left.iter().filter(|letter| !b"nx".contains(letter));
-        assert!(of_stream.eq(b"is") && left.len() <= 4, "{left:?} is left");
+        let stream_keys = left.iter().filter(|letter| !b"nx".contains(letter));
+        assert!(stream_keys.eq(b"is") && left.len() <= 4, "{left:?} is left");
         if self.is_complete {
-            let mut all = Latest::new();
+            let mut expected = Latest::new();
             for (event_key, event) in &self.appended {
-                keep_newer(&mut all, *event_key, event);
+                keep_newer(&mut expected, *event_key, event);
             }
-            assert_eq!(self.sink.tables.lock().latest, all);
+            assert_eq!(self.sink.tables.lock().latest, expected);
         }
     }
 }

@@ -6,9 +6,9 @@ use crate::agent::{Agent, BOTH, PROTOBUF, Via, read};
 use crate::http::{self, Http};
 use crate::messages;
 use crate::row::{Row, row};
-use crate::secure::{Secure, poll, upgrade};
 use crate::server::{self, Server};
 use crate::support;
+use crate::tls::{TlsServer, poll, upgrade};
 use crate::ws::{UPGRADE, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -93,12 +93,12 @@ fn c_002_path() {
 }
 
 fn c_003_default_port() {
-    let directory = tempfile::TempDir::new().expect("a directory");
+    let directory = tempfile::TempDir::new().expect("a temp dir should be created");
     let output = support::ampora(directory.path())
         .args(["check", "config"])
         .output()
-        .expect("the binary runs");
-    let text = String::from_utf8(output.stdout).expect("valid UTF-8");
+        .expect("the binary should run");
+    let text = String::from_utf8(output.stdout).expect("the bytes should be UTF-8");
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }
 
@@ -148,13 +148,16 @@ fn c_006_both_at_once() {
             &body,
         ));
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
-        let got = http::once(server.opamp, "GET", Server::PATH, &headers, b"");
-        assert_eq!(got.status, 405, "requests without an upgrade must use POST");
+        let get_response = http::once(server.opamp, "GET", Server::PATH, &headers, b"");
+        assert_eq!(
+            get_response.status, 405,
+            "requests without an upgrade must use POST"
+        );
     }
 }
 
 fn c_007_protocols_inside_tls() {
-    let secure = Secure::start();
+    let secure = TlsServer::start();
     for (offered, negotiated) in [
         (&[][..], None),
         (&["http/1.1"], Some("http/1.1")),
@@ -177,8 +180,8 @@ fn c_007_protocols_inside_tls() {
 }
 
 fn c_008_plain_and_tls() {
-    let (plain, secure) = (server::shared(), Secure::start());
-    let is_answered = |response: &[u8]| response.windows(4).any(|end| end == b"\r\n\r\n");
+    let (plain, secure) = (server::shared(), TlsServer::start());
+    let has_full_head = |response: &[u8]| response.windows(4).any(|end| end == b"\r\n\r\n");
     for (request, status_line) in [
         (upgrade(), "HTTP/1.1 101 "),
         (
@@ -188,9 +191,9 @@ fn c_008_plain_and_tls() {
     ] {
         let mut http = Http::connect(plain.opamp);
         http.send(&request);
-        let (status, _) = http.try_head().expect("an answer");
+        let (status, _) = http.try_head().expect("the server should respond");
         assert!(status_line.contains(&format!(" {status} ")), "{status}");
-        let (_, response) = secure.send_body(&[], &request, is_answered);
+        let (_, response) = secure.send_body(&[], &request, has_full_head);
         assert!(
             response.starts_with(status_line.as_bytes()),
             "{status_line}"

@@ -20,25 +20,25 @@ pub(crate) const ROWS: &[Row] = &[
         23,
         "derived",
         "Several messages may be in transit, and the server may push messages between replies.",
-        c_023_messages_in_flight
+        c_023_several_messages_in_flight
     ),
     row!(
         24,
         "derived",
         "Messages of a connection are processed in order.",
-        c_024_order
+        c_024_messages_are_processed_in_order
     ),
     row!(
         25,
         "derived",
         "Messages are sent completely, one after the other.",
-        c_025_whole_messages
+        c_025_messages_are_not_interleaved
     ),
     row!(
         26,
         "derived",
         "Compression, if accepted, is accepted without context takeover on both sides.",
-        c_026_compression_answer
+        c_026_compression_without_context_takeover
     ),
     row!(
         27,
@@ -50,7 +50,7 @@ pub(crate) const ROWS: &[Row] = &[
         28,
         "derived",
         "A client that stops reading is disconnected, without any effect on others.",
-        c_028_peer_that_does_not_read
+        c_028_client_that_stops_reading_is_disconnected
     ),
 ];
 
@@ -61,21 +61,26 @@ fn c_022_full_duplex() {
     let hash = server.assign_yaml(&agent.label, "receivers: {}\n");
     // the agent sends nothing, so the server pushes this message
     let push = agent.next();
-    assert_eq!(push.remote_config.expect("an offer").config_hash, hash);
+    assert_eq!(
+        push.remote_config
+            .expect("an offer should be present")
+            .config_hash,
+        hash
+    );
 
     // a large push must not disturb a message that is half received
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    let message = ws::framed(&agent.message().encode_to_vec());
+    let message = ws::with_header(&agent.message().encode_to_vec());
     let (head, tail) = message.split_at(8);
     assert!(agent.ws().try_send(BINARY, head));
     server.assign_yaml(&agent.label, &format!("a: {}\n", "b".repeat(20_000)));
-    agent.next_that("the offer", |push| push.remote_config.is_some());
+    agent.next_matching("the offer", |push| push.remote_config.is_some());
     agent.ws().send(CONTINUATION, tail);
-    let reply = agent.next_that("the reply", |reply| reply.remote_config.is_none());
+    let reply = agent.next_matching("the reply", |reply| reply.remote_config.is_none());
     assert_eq!(reply.error_response, None);
 }
 
-fn c_023_messages_in_flight() {
+fn c_023_several_messages_in_flight() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -102,7 +107,7 @@ fn c_023_messages_in_flight() {
     assert!(agent.drain().len() + messages.len() <= 21);
 }
 
-fn c_024_order() {
+fn c_024_messages_are_processed_in_order() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     for _ in 0..51 {
@@ -118,7 +123,7 @@ fn c_024_order() {
     }
 }
 
-fn c_025_whole_messages() {
+fn c_025_messages_are_not_interleaved() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     let label = messages::name();
@@ -151,7 +156,7 @@ fn c_025_whole_messages() {
     assert_eq!(offers, 20);
 }
 
-fn c_026_compression_answer() {
+fn c_026_compression_without_context_takeover() {
     let server = server::shared();
     let offers = [
         "permessage-deflate; server_no_context_takeover; client_no_context_takeover",
@@ -185,7 +190,7 @@ fn c_027_no_rsv1() {
     assert_eq!(agent.end(), End::Close(1002));
 }
 
-fn c_028_peer_that_does_not_read() {
+fn c_028_client_that_stops_reading_is_disconnected() {
     const AGENTS: usize = 400;
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
@@ -199,11 +204,13 @@ fn c_028_peer_that_does_not_read() {
         ws.message();
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    until_true("the sessions", || server.metric(sessions) >= 2.0);
+    until_true("the sessions are counted", || {
+        server.metric(sessions) >= 2.0
+    });
     let before = server.peak_memory();
     // the server pushes 24 MB, and the client stops reading
     server.assign(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
-    until_true("the cut", || {
+    until_true("the client is disconnected", || {
         assert_eq!(
             bystander.send_heartbeat().error_response,
             None,
@@ -211,7 +218,10 @@ fn c_028_peer_that_does_not_read() {
         );
         server.metric(sessions) < 2.0
     });
-    let grown = server.peak_memory().saturating_sub(before);
-    assert!(grown < 32 * 1024 * 1024, "{grown} bytes for one slow peer");
+    let growth = server.peak_memory().saturating_sub(before);
+    assert!(
+        growth < 32 * 1024 * 1024,
+        "{growth} bytes for one slow peer"
+    );
     drop(ws);
 }

@@ -12,7 +12,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         10,
         "MUST",
-        "A message is a header of exactly one zero byte and the protobuf.",
+        "A message is a header of exactly one zero byte, followed by the protobuf body.",
         c_010_header_is_one_zero_byte
     ),
     row!(
@@ -24,7 +24,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         12,
         "SHOULD",
-        "A message with another header than 0 is malformed, and its body is ignored.",
+        "A message whose header is not 0 is malformed, and its body is ignored.",
         c_012_unknown_header
     ),
     row!(
@@ -37,18 +37,18 @@ pub(crate) const ROWS: &[Row] = &[
         14,
         "MUST",
         "A header without a body is a valid message without a UID.",
-        c_014_header_alone
+        c_014_header_without_body
     ),
     row!(
         15,
         "derived",
         "An empty message is malformed.",
-        c_015_no_bytes
+        c_015_empty_message
     ),
     row!(
         16,
         "derived",
-        "A header that does not end is malformed.",
+        "A header whose varint is never terminated is malformed.",
         c_016_endless_header
     ),
     row!(
@@ -66,7 +66,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         19,
         "derived",
-        "A message may come in fragments with control frames between them.",
+        "A message may arrive in fragments with control frames between them.",
         c_019_fragments
     ),
     row!(
@@ -99,7 +99,7 @@ fn assert_still_serves(ws: &mut Ws) {
 }
 
 /// Returns the first message of an unknown agent, with a description.
-fn introduction(uid: uuid::Uuid) -> Vec<u8> {
+fn first_message(uid: uuid::Uuid) -> Vec<u8> {
     let mut message = messages::bare(uid, 0);
     message.agent_description = Some(messages::description(&[]));
     message.encode_to_vec()
@@ -107,15 +107,15 @@ fn introduction(uid: uuid::Uuid) -> Vec<u8> {
 
 fn c_010_header_is_one_zero_byte() {
     let mut ws = open();
-    ws.send_body(&introduction(messages::uid()));
-    let frame = ws.frame().expect("a reply");
+    ws.send_body(&first_message(messages::uid()));
+    let frame = ws.frame().expect("the server should reply");
     assert_eq!((frame.opcode, frame.last), (BINARY, true));
     assert_eq!(
         frame.payload[..2],
         [0x00, 0x0A],
         "one zero byte, then field 1"
     );
-    assert_eq!(ws::read(&frame).error_response, None);
+    assert_eq!(ws::decode_message(&frame).error_response, None);
 }
 
 fn c_011_padded_header() {
@@ -126,7 +126,7 @@ fn c_011_padded_header() {
         &[0x80, 0x00],
         &[0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00],
     ] {
-        ws.send(BINARY, &[header, &introduction(uid)].concat());
+        ws.send(BINARY, &[header, &first_message(uid)].concat());
         let reply = ws.message();
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
         assert_eq!(reply.error_response, None, "{header:?}");
@@ -135,36 +135,36 @@ fn c_011_padded_header() {
 
 fn c_012_unknown_header() {
     let server = server::shared();
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let mut ws = open();
     let uid = messages::uid();
     for header in [&[0x01][..], &[0xFF, 0x01], &[0x0B]] {
-        ws.send(BINARY, &[header, &introduction(uid)].concat());
+        ws.send(BINARY, &[header, &first_message(uid)].concat());
         assert!(messages::is_bad_request(&ws.message()), "{header:?}");
     }
     assert_still_serves(&mut ws);
     assert!(!server.has_agent(uid), "the body is ignored");
-    assert!(server.rejected("malformed") >= before + 3.0);
+    assert!(server.rejected_count("malformed") >= before + 3.0);
 }
 
 fn c_013_without_header() {
     let mut ws = open();
     let uid = messages::uid();
-    ws.send(BINARY, &introduction(uid));
+    ws.send(BINARY, &first_message(uid));
     let reply = ws.message();
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
     assert_eq!(reply.error_response, None);
-    server::shared().agent("a record", uid, |agent| agent["state"] == "connected");
+    server::shared().wait_for_agent("a record", uid, |agent| agent["state"] == "connected");
 }
 
-fn c_014_header_alone() {
+fn c_014_header_without_body() {
     let mut ws = open();
     ws.send(BINARY, &[0]);
     assert!(messages::is_bad_request(&ws.message()));
     assert_still_serves(&mut ws);
 }
 
-fn c_015_no_bytes() {
+fn c_015_empty_message() {
     let mut ws = open();
     ws.send(BINARY, &[]);
     assert!(messages::is_bad_request(&ws.message()));
@@ -182,16 +182,16 @@ fn c_016_endless_header() {
 
 fn c_017_text_message() {
     let server = server::shared();
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let mut ws = open();
     let uid = messages::uid();
-    ws.send(TEXT, &ws::framed(b"hello"));
+    ws.send(TEXT, &ws::with_header(b"hello"));
     assert_eq!(ws.end(), End::Close(1003));
     let mut ws = open();
-    ws.send(TEXT, &introduction(uid));
+    ws.send(TEXT, &first_message(uid));
     assert_eq!(ws.end(), End::Close(1003));
     assert!(!server.has_agent(uid));
-    assert!(server.rejected("malformed") >= before + 2.0);
+    assert!(server.rejected_count("malformed") >= before + 2.0);
 }
 
 fn c_018_binary_only() {
@@ -200,42 +200,42 @@ fn c_018_binary_only() {
     server.assign_yaml(&agent.label, "a: 1\n");
     agent.apply_offer();
     assert_eq!(server.dispatch("restart", agent.uid).0, 202);
-    agent.next_that("the command", |message| message.command.is_some());
+    agent.next_matching("the command", |message| message.command.is_some());
     let ws = agent.ws();
     ws.send(BINARY, b"\x00nonsense");
     ws.send(PING, b"x");
     let mut opcodes = Vec::new();
     while opcodes.len() < 2 {
-        opcodes.push(ws.frame().expect("a frame").opcode);
+        opcodes.push(ws.frame().expect("a frame should arrive").opcode);
     }
     assert_eq!(opcodes, [BINARY, PONG]);
     ws.send(CLOSE, &1000_u16.to_be_bytes());
-    // `watch` checks this for every frame in the suite, including these
+    // the `invariants` module checks that no frame in the suite is a text frame
     assert_eq!(ws.end(), End::Close(1000));
 }
 
 fn c_019_fragments() {
     let mut ws = open();
     let uid = messages::uid();
-    let message = ws::framed(&introduction(uid));
-    for (at, byte) in message.iter().enumerate() {
-        let opcode = if at == 0 { BINARY } else { CONTINUATION };
-        let last = if at + 1 == message.len() { 0x80 } else { 0 };
-        ws.try_send(last | opcode, &[*byte]);
+    let message = ws::with_header(&first_message(uid));
+    for (index, byte) in message.iter().enumerate() {
+        let opcode = if index == 0 { BINARY } else { CONTINUATION };
+        let fin_bit = if index + 1 == message.len() { 0x80 } else { 0 };
+        ws.try_send(fin_bit | opcode, &[*byte]);
         ws.send(PING, &[*byte]);
     }
     let mut pongs = 0;
     let reply = loop {
-        let frame = ws.frame().expect("a frame");
+        let frame = ws.frame().expect("a frame should arrive");
         match frame.opcode {
             PONG => pongs += 1,
-            _ => break ws::read(&frame),
+            _ => break ws::decode_message(&frame),
         }
     };
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
     assert_eq!(reply.error_response, None);
     while pongs < message.len() {
-        pongs += usize::from(ws.frame().expect("a frame").opcode == PONG);
+        pongs += usize::from(ws.frame().expect("a frame should arrive").opcode == PONG);
     }
 }
 
@@ -243,10 +243,10 @@ fn c_020_ping_and_pong() {
     let mut ws = open();
     for content in [&b""[..], b"are you there", &[0xA5; 125]] {
         ws.send(PING, content);
-        let frame = ws.frame().expect("a pong");
+        let frame = ws.frame().expect("a pong should arrive");
         assert_eq!((frame.opcode, frame.payload.as_slice()), (PONG, content));
     }
-    ws.send(PONG, b"nobody asked");
+    ws.send(PONG, b"unsolicited");
     ws.send(PONG, b"");
     assert_still_serves(&mut ws);
 }
@@ -255,7 +255,7 @@ fn c_021_unmasked_frame() {
     let server = server::shared();
     let mut ws = open();
     let uid = messages::uid();
-    let body = ws::framed(&introduction(uid));
+    let body = ws::with_header(&first_message(uid));
     ws.http.send(&ws::frame(0x80 | BINARY, &body, false));
     assert_eq!(ws.end(), End::Close(1002));
     assert!(!server.has_agent(uid));

@@ -38,7 +38,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         33,
         "derived",
-        "The limit applies to fragments before they are joined.",
+        "The limit applies to fragments before they are reassembled.",
         c_033_endless_fragments
     ),
     row!(
@@ -55,16 +55,16 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-/// The message limit of the small server.
-pub(super) const SMALL: usize = 65_536;
+/// The message size limit of [`server::with_small_limit`], in bytes.
+pub(super) const SMALL_LIMIT: usize = 65_536;
 
-/// Returns a message of this size, which is filled with an unknown field.
-pub(super) fn of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<u8> {
+/// Returns an encoded message that is padded to exactly `size` bytes with an unknown field.
+pub(super) fn message_of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<u8> {
     let message = messages::bare(uid, number).encode_to_vec();
     let fill =
         |length: usize| [message.as_slice(), &messages::field(200, &vec![7; length])].concat();
-    let short = fill(size - message.len()).len() - size;
-    let body = fill(size - message.len() - short);
+    let overhead = fill(size - message.len()).len() - size;
+    let body = fill(size - message.len() - overhead);
     assert_eq!(body.len(), size);
     body
 }
@@ -73,27 +73,30 @@ fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     // the limit includes the header byte
-    ws.send_body(&of_size(uid, 0, limit - 1));
+    ws.send_body(&message_of_size(uid, 0, limit - 1));
     assert_eq!(ws.message().error_response, None);
-    ws.try_send(0x80 | BINARY, &ws::framed(&of_size(uid, 1, limit)));
+    ws.try_send(
+        0x80 | BINARY,
+        &ws::with_header(&message_of_size(uid, 1, limit)),
+    );
     assert_eq!(ws.end(), End::Close(1009));
 }
 
 fn c_029_recommended_limit() {
-    assert_exact_limit(&server::large(), 64 * 1024 * 1024);
+    assert_exact_limit(&server::with_large_limit(), 64 * 1024 * 1024);
     assert_exact_limit(&server::shared(), 10 * 1024 * 1024);
 }
 
 fn c_030_configured_limit() {
-    assert_exact_limit(&server::small(), SMALL);
+    assert_exact_limit(&server::with_small_limit(), SMALL_LIMIT);
 }
 
 fn c_031_inbound_limit() {
-    let server = server::small();
-    let before = server.rejected("oversize");
-    let memory = server.peak_memory();
+    let server = server::with_small_limit();
+    let before = server.rejected_count("oversize");
+    let initial_peak = server.peak_memory();
     let mut ws = Ws::open(server.opamp, Server::PATH);
-    let announced = [
+    let frame_header = [
         0x80 | BINARY,
         0x80 | 127,
         0,
@@ -110,38 +113,41 @@ fn c_031_inbound_limit() {
         4,
     ];
     // a frame that only announces a length of 64 GiB
-    ws.http.send(&announced);
+    ws.http.send(&frame_header);
     assert_eq!(ws.end(), End::Close(1009));
-    // 40 kB that expand to 640 MiB: the client offered compression and uses it without waiting for the answer
+    // 40 kB that expand to 640 MiB: the client offers compression and uses it even if the server declines
     let offer = [("Sec-WebSocket-Extensions", "permessage-deflate")];
     let mut ws = Ws::try_open(server.opamp, Server::PATH, &offer)
         .unwrap_or_else(|status| panic!("{status}"));
-    let mut inflating = bomb::deflate(3);
-    inflating.truncate(SMALL - 1);
-    ws.try_send(0xC0 | BINARY, &inflating);
+    let mut compressed = bomb::deflate(3);
+    compressed.truncate(SMALL_LIMIT - 1);
+    ws.try_send(0xC0 | BINARY, &compressed);
     let End::Close(code) = ws.end() else {
-        panic!("closed in order")
+        panic!("expected a Close frame")
     };
     assert!(matches!(code, 1002 | 1009), "{code}");
-    assert!(server.rejected("oversize") > before);
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    assert!(server.rejected_count("oversize") > before);
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }
 
 fn c_032_close_code() {
-    let server = server::small();
-    let before = server.rejected("oversize");
+    let server = server::with_small_limit();
+    let before = server.rejected_count("oversize");
     let uid = messages::uid();
     let mut ws = Ws::open(server.opamp, Server::PATH);
-    ws.try_send(0x80 | BINARY, &ws::framed(&of_size(uid, 0, 2 * SMALL)));
+    ws.try_send(
+        0x80 | BINARY,
+        &ws::with_header(&message_of_size(uid, 0, 2 * SMALL_LIMIT)),
+    );
     assert_eq!(ws.end(), End::Close(1009));
     assert!(!server.has_agent(uid), "the message is ignored");
-    until_true("a count", || server.rejected("oversize") > before);
+    until_true("the metric", || server.rejected_count("oversize") > before);
 }
 
 fn c_033_endless_fragments() {
-    let server = server::small();
-    let memory = server.peak_memory();
+    let server = server::with_small_limit();
+    let initial_peak = server.peak_memory();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     let mut sent = ws.try_send(BINARY, &[0; 1000]);
     let mut bytes = 1000_usize;
@@ -151,9 +157,9 @@ fn c_033_endless_fragments() {
     }
     assert!(!sent, "the server stops reading");
     // the Close frame may be lost together with bytes in transit
-    assert!(matches!(ws.end(), End::Close(1009) | End::Cut));
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    assert!(matches!(ws.end(), End::Close(1009) | End::Dropped));
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
     let mut agent = Agent::new(&server, Via::WebSocket);
     assert_eq!(
         agent.hello().error_response,
@@ -163,9 +169,12 @@ fn c_033_endless_fragments() {
 }
 
 fn c_034_outbound_limit() {
-    let server = server::small();
+    let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
+    let hash = server.assign(
+        &agent.label,
+        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
+    );
     agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
@@ -185,20 +194,23 @@ fn c_034_outbound_limit() {
 }
 
 fn c_035_discarded_offer_is_recorded() {
-    let server = server::small();
+    let server = server::with_small_limit();
     let name = "ampora_opamp_offers_discarded_total{reason=\"oversize\"}";
     let before = server.metric(name);
     let agent = Agent::introduced(&server, Via::WebSocket);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
+    let hash = server.assign(
+        &agent.label,
+        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
+    );
     agent.wait_for_desired(&hash);
-    until_true("a count", || server.metric(name) > before);
+    until_true("the metric", || server.metric(name) > before);
     let uid = agent.uid.to_string();
-    until_true("a line in the log", || {
+    until_true("the log message", || {
         server
             .log()
             .lines()
             .any(|line| line.contains("exceeds the message size limit") && line.contains(&uid))
     });
-    let view = server.agent("the agent", agent.uid, |_| true);
+    let view = server.wait_for_agent("the agent", agent.uid, |_| true);
     assert_eq!(view["config"]["drifted"], true, "{view}");
 }

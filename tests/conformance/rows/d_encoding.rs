@@ -23,13 +23,13 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         40,
         "derived",
-        "Other encodings are answered 415.",
+        "Other encodings are answered with 415.",
         c_040_unsupported_encodings
     ),
     row!(
         41,
         "derived",
-        "Invalid gzip is answered 400 and ignored.",
+        "Invalid gzip is answered with 400 and ignored.",
         c_041_broken_gzip
     ),
     row!(
@@ -41,7 +41,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         43,
         "derived",
-        "`Accept-Encoding` is read with weights, several lines and any case.",
+        "`Accept-Encoding` is parsed case-insensitively, with weights, and across several header lines.",
         c_043_accept_encoding
     ),
 ];
@@ -68,8 +68,8 @@ fn c_039_request_encodings() {
         Some("x-gzip"),
     ] {
         let plain = agent.message().encode_to_vec();
-        let zipped = encoding.is_some_and(|name| name.to_lowercase().contains("gzip"));
-        let body = if zipped { gzip(&plain) } else { plain };
+        let is_gzip = encoding.is_some_and(|name| name.to_lowercase().contains("gzip"));
+        let body = if is_gzip { gzip(&plain) } else { plain };
         let headers: Vec<_> = encoding
             .iter()
             .map(|name| ("Content-Encoding", *name))
@@ -82,7 +82,7 @@ fn c_039_request_encodings() {
 
 fn c_040_unsupported_encodings() {
     let server = server::shared();
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let uid = messages::uid();
     for encoding in ["br", "deflate", "zstd", "gzip, br", "nonsense"] {
         let body = gzip(&messages::bare(uid, 0).encode_to_vec());
@@ -91,39 +91,46 @@ fn c_040_unsupported_encodings() {
     }
     assert!(!server.has_agent(uid));
     assert!(
-        server.rejected("malformed") >= before + 5.0,
+        server.rejected_count("malformed") >= before + 5.0,
         "each request is counted"
     );
 }
 
 fn c_041_broken_gzip() {
     let server = server::shared();
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let uid = messages::uid();
     let mut message = messages::bare(uid, 0);
     message.agent_description = Some(messages::description(&[(
         "some",
         "text that is long enough to be cut",
     )]));
-    let whole = gzip(&message.encode_to_vec());
-    let cut = &whole[..whole.len() / 2];
-    let without_end = &whole[..whole.len() - 4];
-    let mut damaged = whole.clone();
+    let complete = gzip(&message.encode_to_vec());
+    let truncated = &complete[..complete.len() / 2];
+    let without_trailer = &complete[..complete.len() - 4];
+    let mut damaged = complete.clone();
     let at = damaged.len() - 6;
     damaged[at] ^= 0xFF;
-    let junk = [&whole[..10], b"this is not deflate".as_slice()].concat();
-    for body in [cut, without_end, &damaged, &junk, b"not gzip at all", b""] {
+    let junk = [&complete[..10], b"this is not deflate".as_slice()].concat();
+    for body in [
+        truncated,
+        without_trailer,
+        &damaged,
+        &junk,
+        b"not gzip at all",
+        b"",
+    ] {
         let response = post(&server, &[("Content-Encoding", "gzip")], body);
         assert_eq!(response.status, 400, "{body:?}");
     }
     assert!(!server.has_agent(uid), "state is unchanged");
     assert!(
-        server.rejected("malformed") >= before + 6.0,
+        server.rejected_count("malformed") >= before + 6.0,
         "each request is counted"
     );
 }
 
-/// Returns whether the response to a poll is compressed. Its content must be the same as without compression.
+/// Returns whether the response to a poll is compressed. Also checks that the reply can be decoded.
 fn is_response_compressed(server: &Server, accept: &[&str]) -> bool {
     let uid = messages::uid();
     let headers: Vec<_> = accept
@@ -139,7 +146,7 @@ fn is_response_compressed(server: &Server, accept: &[&str]) -> bool {
             let mut body = Vec::new();
             GzDecoder::new(&response.body[..])
                 .read_to_end(&mut body)
-                .expect("gzip");
+                .expect("the body should be valid gzip");
             body
         }
         Some(other) => panic!("{other} was not asked for"),
@@ -164,7 +171,7 @@ fn c_042_response_compression() {
     let mut body = Vec::new();
     GzDecoder::new(&response.body[..])
         .read_to_end(&mut body)
-        .expect("gzip");
+        .expect("the body should be valid gzip");
     assert_eq!(
         read_body(&body)
             .remote_config
@@ -226,9 +233,9 @@ fn c_043_accept_encoding() {
                 .map(|value| ("Accept-Encoding", *value))
                 .collect();
             let response = post(&server, &headers, &agent.message().encode_to_vec());
-            let zipped = response.header("content-encoding") == Some("gzip");
-            assert!(zipped || response.body.len() < 1000, "{permitting:?}");
-            (zipped && response.body.len() > 60).then_some(())
+            let is_gzip = response.header("content-encoding") == Some("gzip");
+            assert!(is_gzip || response.body.len() < 1000, "{permitting:?}");
+            (is_gzip && response.body.len() > 60).then_some(())
         });
     }
 }

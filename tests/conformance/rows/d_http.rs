@@ -1,4 +1,4 @@
-//! D. HTTP: one request has one reply, and no state depends on the TCP connection.
+//! D. Plain HTTP: each request (a poll) gets one reply, and no state depends on the TCP connection.
 
 use prost::Message;
 
@@ -31,26 +31,26 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         44,
         "derived",
-        "The uid header is optional.",
+        "The UID header is optional.",
         c_044_uid_header
     ),
     row!(
         45,
         "derived",
         "A UID header that differs from the body is ignored.",
-        c_045_uid_header_that_lies
+        c_045_mismatched_uid_header
     ),
     row!(
         46,
         "derived",
-        "A poll with only a UID is answered with pending requests. Missing capabilities mean unchanged ones.",
+        "A poll with only a UID receives the server's pending requests. Omitted capabilities are unchanged.",
         c_046_bare_poll
     ),
     row!(
         47,
         "derived",
-        "The next response contains pending requests, only the newest of each kind.",
-        c_047_newest_pending
+        "The next response contains the server's pending requests, but only the newest of each kind.",
+        c_047_only_newest_request_is_sent
     ),
     row!(
         48,
@@ -85,8 +85,8 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         53,
         "derived",
-        "`Expect: 100-continue` and chunked bodies are taken.",
-        c_053_expectation_and_chunks
+        "`Expect: 100-continue` and chunked bodies are accepted.",
+        c_053_expect_continue_and_chunked_body
     ),
     row!(
         54,
@@ -148,11 +148,11 @@ fn c_044_uid_header() {
     }
 }
 
-fn c_045_uid_header_that_lies() {
+fn c_045_mismatched_uid_header() {
     let server = server::shared();
     let mut a = Agent::introduced(&server, Via::Http);
     let mut b = Agent::introduced(&server, Via::Http);
-    let before = server.agent("b", b.uid, |_| true);
+    let before = server.wait_for_agent("b", b.uid, |_| true);
     for header in [b.uid.to_string(), "no uuid".to_owned(), String::new()] {
         let mut message = a.message();
         message.health = Some(messages::health(false, "from a"));
@@ -161,10 +161,10 @@ fn c_045_uid_header_that_lies() {
         assert_eq!(reply.instance_uid, a.uid.as_bytes()[..], "{header}");
         assert_eq!(reply.error_response, None);
     }
-    server.agent("a's health", a.uid, |agent| {
+    server.wait_for_agent("a's health", a.uid, |agent| {
         agent["health"]["status"] == "from a"
     });
-    let after = server.agent("b", b.uid, |_| true);
+    let after = server.wait_for_agent("b", b.uid, |_| true);
     assert_eq!(before["health"], after["health"]);
     assert_eq!(before["last_seen"], after["last_seen"]);
     assert!(
@@ -180,22 +180,24 @@ fn c_046_bare_poll() {
     agent.wait_for_desired(&hash);
     agent.capabilities = 0;
     assert_eq!(agent.offer().config_hash, hash);
-    let view = server.agent("the agent", agent.uid, |_| true);
-    let names = view["capabilities"].as_array().expect("names");
+    let view = server.wait_for_agent("the agent", agent.uid, |_| true);
+    let names = view["capabilities"]
+        .as_array()
+        .expect("capabilities should be an array");
     assert!(
         names.iter().any(|name| name == "AcceptsRemoteConfig"),
         "{view}"
     );
 }
 
-fn c_047_newest_pending() {
+fn c_047_only_newest_request_is_sent() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
     server.assign_yaml(&agent.label, "change: 1\n");
     server.assign_yaml(&agent.label, "change: 2\n");
     let last = server.assign_yaml(&agent.label, "change: 3\n");
     agent.wait_for_desired(&last);
-    // The session learns of the assignment a moment after the REST API, unless a new report triggers a lookup.
+    // The session is updated shortly after the REST API shows the assignment. A new report updates it immediately.
     agent.hello();
     assert_eq!(agent.offer().config_hash, last);
     let later = agent.send_heartbeats(5);
@@ -211,7 +213,7 @@ fn c_048_back_to_back() {
     // several requests before the first response is read
     let bodies: Vec<_> = (0..10).map(|_| agent.message().encode_to_vec()).collect();
     let Link::Http(http) = &mut agent.link else {
-        panic!("plain HTTP")
+        panic!("the agent should use plain HTTP")
     };
     for body in &bodies {
         http.request("POST", Server::PATH, &[PROTOBUF], body);
@@ -229,15 +231,17 @@ fn c_049_overlapping_requests() {
         let body = agent.message().encode_to_vec();
         let replies: Vec<_> = std::thread::scope(|scope| {
             let send_request = || scope.spawn(|| read(&post(&server, &[], &body)));
-            let asked = [send_request(), send_request(), send_request()];
-            asked.map(|one| one.join().expect("a reply")).to_vec()
+            let threads = [send_request(), send_request(), send_request()];
+            threads
+                .map(|thread| thread.join().expect("the server should reply"))
+                .to_vec()
         });
         for reply in replies {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!(
                 (reply.error_response, reply.flags),
                 (None, 0),
-                "a repeated message is no gap"
+                "a repeated message is not a sequence gap"
             );
         }
     }
@@ -247,13 +251,13 @@ fn c_049_overlapping_requests() {
 fn c_050_new_connection_each_time() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
-    let fence = server.agent("a fence", agent.uid, |_| true)["fence"].clone();
+    let fence = server.wait_for_agent("a fence", agent.uid, |_| true)["fence"].clone();
     for _ in 0..10 {
         agent.reconnect();
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
-    let view = server.agent("the agent", agent.uid, |_| true);
+    let view = server.wait_for_agent("the agent", agent.uid, |_| true);
     assert_eq!(
         (&view["state"], &view["fence"]),
         (&"connected".into(), &fence)
@@ -268,7 +272,9 @@ fn c_051_polls_to_any_node() {
     );
 }
 
-/// Returns false if a forwarded poll timed out, as on a busy machine. The session then moves to the other node.
+/// Polls both nodes alternately and checks that the agent keeps one session.
+///
+/// Returns false if a forwarded poll timed out, which happens on a busy machine and moves the session.
 fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
     let takeovers = || nodes.each_ref().map(|node| node.metric(claimed));
@@ -279,13 +285,13 @@ fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
     agent.wait_for_desired(&hash);
     let uid = agent.uid;
     let session = |server: &Server| {
-        let view = server.agent("its session", uid, |view| view["owner_node"].is_u64());
+        let view = server.wait_for_agent("its session", uid, |view| view["owner_node"].is_u64());
         (view["owner_node"].clone(), view["fence"].clone())
     };
-    let began = session(&nodes[1]);
+    let first_session = session(&nodes[1]);
     let mut replies = Vec::new();
-    for turn in 0..20 {
-        agent.server = &nodes[1 - turn % 2];
+    for round in 0..20 {
+        agent.server = &nodes[1 - round % 2];
         agent.reconnect();
         replies.push(agent.send_heartbeat());
         if replies.len() == 10 {
@@ -296,14 +302,14 @@ fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
         return false;
     }
     assert_eq!(agent.offers_seen, 1, "delivered once");
-    let faults = replies.iter().filter(|reply| {
+    let unexpected = replies.iter().filter(|reply| {
         messages::requests_full_state(reply)
             || messages::error(reply).is_some()
             || reply.agent_identification.is_some()
     });
-    assert_eq!(faults.count(), 0, "{replies:?}");
+    assert_eq!(unexpected.count(), 0, "{replies:?}");
     for server in nodes {
-        assert_eq!(session(server), began, "one session");
+        assert_eq!(session(server), first_session, "one session");
     }
     true
 }
@@ -311,20 +317,20 @@ fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
 fn c_052_prompt_answers() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
-    let mut took: Vec<_> = (0..100)
+    let mut latencies: Vec<_> = (0..100)
         .map(|_| {
             let since = Stopwatch::now();
             agent.send_heartbeat();
             since.elapsed()
         })
         .collect();
-    took.sort();
+    latencies.sort();
     // one response may be delayed because the machine pauses, and some more because it is busy
-    assert!(took[50].as_millis() < 500, "{:?}", took[50]);
-    assert!(took[98].as_secs() < 3, "{:?}", took[98]);
+    assert!(latencies[50].as_millis() < 500, "{:?}", latencies[50]);
+    assert!(latencies[98].as_secs() < 3, "{:?}", latencies[98]);
 }
 
-fn c_053_expectation_and_chunks() {
+fn c_053_expect_continue_and_chunked_body() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
     let body = agent.message().encode_to_vec();

@@ -1,6 +1,6 @@
 //! E. The size limit of HTTP bodies in both directions.
 
-use crate::agent::{Agent, Link, PROTOBUF, Via, read};
+use crate::agent::{Agent, PROTOBUF, Via, read};
 use crate::bomb;
 use crate::deadline::until_true;
 use crate::http::{self, Http};
@@ -8,7 +8,7 @@ use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
 
-use super::c_limits::{SMALL, of_size};
+use super::c_limits::{SMALL_LIMIT, message_of_size};
 use super::d_encoding::gzip;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -21,13 +21,13 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         56,
         "MUST",
-        "The limit holds after decompression, with bounded memory.",
+        "The limit also applies after decompression, and memory use stays bounded.",
         c_056_gzip_bomb
     ),
     row!(
         57,
         "MUST",
-        "A body above the limit is answered 413.",
+        "A body above the limit is answered with 413.",
         c_057_status_413
     ),
     row!(
@@ -58,28 +58,28 @@ fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Respons
 fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
     assert_eq!(
-        read(&post(server, &[], &of_size(uid, 0, limit))).error_response,
+        read(&post(server, &[], &message_of_size(uid, 0, limit))).error_response,
         None
     );
     let mut http = Http::connect(server.opamp);
     let length = (limit + 1).to_string();
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
-    // the server may reject the request because of its length
-    http.try_send(&of_size(uid, 1, limit + 1));
+    // the server may reject the request because of its `Content-Length`, before the body is sent
+    http.try_send(&message_of_size(uid, 1, limit + 1));
     assert_eq!(http.response().status, 413);
 }
 
 fn c_055_exact_limit() {
-    assert_exact_limit(&server::large(), 64 * 1024 * 1024);
+    assert_exact_limit(&server::with_large_limit(), 64 * 1024 * 1024);
     assert_exact_limit(&server::shared(), 10 * 1024 * 1024);
-    assert_exact_limit(&server::small(), SMALL);
+    assert_exact_limit(&server::with_small_limit(), SMALL_LIMIT);
 }
 
 fn c_056_gzip_bomb() {
     let server = Server::start(&[]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let memory = server.peak_memory();
+    let initial_peak = server.peak_memory();
     // 5 MB that expand to 5 GiB
     let bomb = bomb::gzip(320);
     assert!(bomb.len() < 10 * 1024 * 1024, "{}", bomb.len());
@@ -95,9 +95,9 @@ fn c_056_gzip_bomb() {
         http.try_send(&bomb);
         assert_eq!(http.response().status, 413);
     }
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 96 * 1024 * 1024, "{grown} bytes");
-    assert!(server.rejected("oversize") >= 3.0, "each is counted");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 96 * 1024 * 1024, "{growth} bytes");
+    assert!(server.rejected_count("oversize") >= 3.0, "each is counted");
     assert_eq!(
         bystander.send_heartbeat().error_response,
         None,
@@ -105,29 +105,31 @@ fn c_056_gzip_bomb() {
     );
     // a body of exactly the limit after decompression is accepted
     let uid = messages::uid();
-    let body = gzip(&of_size(uid, 0, 10 * 1024 * 1024));
+    let body = gzip(&message_of_size(uid, 0, 10 * 1024 * 1024));
     let reply = read(&post(&server, &[("Content-Encoding", "gzip")], &body));
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
 }
 
 fn c_057_status_413() {
-    let server = server::small();
-    let before = server.rejected("oversize");
+    let server = server::with_small_limit();
+    let before = server.rejected_count("oversize");
     let uid = messages::uid();
     let mut body = messages::field(1, uid.as_bytes());
-    body.extend(messages::field(200, &vec![1; SMALL]));
+    body.extend(messages::field(200, &vec![1; SMALL_LIMIT]));
     assert_eq!(post(&server, &[], &body).status, 413);
     assert_eq!(
         post(&server, &[("Content-Encoding", "gzip")], &gzip(&body)).status,
         413
     );
     assert!(!server.has_agent(uid));
-    until_true("a count", || server.rejected("oversize") >= before + 2.0);
+    until_true("the metric", || {
+        server.rejected_count("oversize") >= before + 2.0
+    });
 }
 
 fn c_058_endless_body() {
-    let server = server::small();
-    let memory = server.peak_memory();
+    let server = server::with_small_limit();
+    let initial_peak = server.peak_memory();
     let mut http = Http::connect(server.opamp);
     let headers = [PROTOBUF, ("Transfer-Encoding", "chunked")];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
@@ -140,34 +142,36 @@ fn c_058_endless_body() {
             "the server never stops reading the body"
         );
     }
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }
 
 fn c_059_outbound_limit() {
-    let server = server::small();
+    let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
+    let hash = server.assign(
+        &agent.label,
+        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
+    );
     agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
     let hash = server.assign(&agent.label, &[("", "text/plain", b"# small")]);
     assert_eq!(agent.offer().config_hash, hash);
-    assert!(
-        matches!(agent.link, Link::Http(_)),
-        "the connection is still open"
-    );
 }
 
 fn c_060_discarded_offer_is_recorded() {
-    let server = server::small();
+    let server = server::with_small_limit();
     let name = "ampora_opamp_offers_discarded_total{reason=\"oversize\"}";
     let before = server.metric(name);
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
+    let hash = server.assign(
+        &agent.label,
+        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
+    );
     agent.wait_for_desired(&hash);
-    until_true("a count", || {
+    until_true("the metric", || {
         agent.send_heartbeat();
         server.metric(name) > before
     });

@@ -1,4 +1,4 @@
-//! F. Instance UIDs: 16 bytes, and assigned by the server on request.
+//! F. Instance UIDs: they have 16 bytes, and the server assigns one on request.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         61,
         "MUST",
-        "A uid has 16 bytes, of any kind of UUID; any other length is malformed.",
+        "A UID has 16 bytes and may be any kind of UUID; any other length is malformed.",
         c_061_uid_length
     ),
-    row!(62, "derived", "A uid of zeros is refused.", c_062_zero_uid),
+    row!(62, "derived", "An all-zero UID is refused.", c_062_zero_uid),
     row!(
         63,
         "MAY",
@@ -30,7 +30,7 @@ pub(crate) const ROWS: &[Row] = &[
         64,
         "MUST",
         "Every message to an agent contains the UID that the agent has sent.",
-        c_064_uid_of_the_agent
+        c_064_messages_contain_the_agents_uid
     ),
     row!(
         65,
@@ -38,11 +38,16 @@ pub(crate) const ROWS: &[Row] = &[
         "An agent that requests a UID gets one.",
         c_065_requested_uid
     ),
-    row!(66, "MUST", "A new uid is a UUIDv7.", c_066_version_7),
+    row!(
+        66,
+        "MUST",
+        "A new UID is a UUIDv7.",
+        c_066_new_uid_is_version_7
+    ),
     row!(
         67,
         "derived",
-        "New uids are unique (on one node here; across nodes with step 4).",
+        "New UIDs are unique (this test covers a single node).",
         c_067_unique_uids
     ),
     row!(
@@ -54,26 +59,26 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         69,
         "derived",
-        "After the change, sequence numbers may continue or start again.",
-        c_069_numbers_across_the_change
+        "After a UID change, sequence numbers may continue or start again.",
+        c_069_sequence_numbers_after_uid_change
     ),
     row!(
         70,
         "derived",
-        "A repeated request results in the same UID.",
+        "A repeated request for a UID results in the same UID.",
         c_070_same_uid_again
     ),
     row!(
         71,
         "derived",
-        "A new uid is never short or zero.",
+        "A new UID is never short or zero.",
         c_071_usable_uids
     ),
     row!(
         72,
         "derived",
-        "`service.instance.id` is not the uid.",
-        c_072_instance_id_is_no_key
+        "`service.instance.id` is not used as the UID.",
+        c_072_service_instance_id_is_not_the_uid
     ),
 ];
 
@@ -88,7 +93,7 @@ fn message_with_uid(uid: &[u8]) -> AgentToServer {
 /// Checks that a message is rejected and counted, and that the agent can continue.
 fn assert_uid_rejected(via: Via, uid: &[u8]) {
     let server = server::shared();
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let mut agent = Agent::new(&server, via);
     let reply = agent.request(&message_with_uid(uid));
     assert!(
@@ -96,7 +101,7 @@ fn assert_uid_rejected(via: Via, uid: &[u8]) {
         "{via:?} {}: {reply:?}",
         uid.len()
     );
-    assert!(server.rejected("malformed") > before);
+    assert!(server.rejected_count("malformed") > before);
     assert_eq!(
         agent.hello().error_response,
         None,
@@ -133,34 +138,35 @@ fn c_063_old_ulid() {
     }
 }
 
-fn c_064_uid_of_the_agent() {
+fn c_064_messages_contain_the_agents_uid() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let uid = Bytes::copy_from_slice(agent.uid.as_bytes());
-        let mut seen = vec![agent.hello()];
+        let mut received = vec![agent.hello()];
         agent.wait_for_session();
         server.assign_yaml(&agent.label, "a: 1\n");
-        seen.push(agent.next_that("the offer", |message| message.remote_config.is_some()));
+        received.push(agent.next_matching("the offer", |message| message.remote_config.is_some()));
         assert_eq!(server.dispatch("restart", agent.uid).0, 202);
-        seen.push(agent.next_that("the command", |message| message.command.is_some()));
+        received.push(agent.next_matching("the command", |message| message.command.is_some()));
         let mut broken = agent.message().encode_to_vec();
         broken.extend_from_slice(&[0x1A, 0x7F]);
-        seen.push(agent.request_bytes(&broken));
-        assert!(seen.last().is_some_and(messages::is_bad_request));
-        seen.push(agent.send_part(|message| message.flags = 1));
+        received.push(agent.request_bytes(&broken));
+        assert!(received.last().is_some_and(messages::is_bad_request));
+        received.push(agent.send_part(|message| message.flags = 1));
         assert!(
-            seen.last()
+            received
+                .last()
                 .is_some_and(|reply| reply.agent_identification.is_some())
         );
         assert!(
-            seen.iter().all(|message| message.instance_uid == uid),
-            "{seen:?}"
+            received.iter().all(|message| message.instance_uid == uid),
+            "{received:?}"
         );
     }
 }
 
-/// Requests a new UID and returns it. The agent uses it from then on.
+/// Requests a new UID and returns it. The caller decides when the agent starts to use it.
 fn request_new_uid(agent: &mut Agent<'_>) -> Uuid {
     let mut message = agent.full();
     message.flags = 1;
@@ -172,9 +178,9 @@ fn request_new_uid(agent: &mut Agent<'_>) -> Uuid {
     );
     let assigned = reply
         .agent_identification
-        .expect("a new uid")
+        .expect("a new UID should be assigned")
         .new_instance_uid;
-    Uuid::from_slice(&assigned).expect("16 bytes")
+    Uuid::from_slice(&assigned).expect("the UID should have 16 bytes")
 }
 
 fn c_065_requested_uid() {
@@ -192,7 +198,7 @@ fn c_065_requested_uid() {
     }
 }
 
-fn c_066_version_7() {
+fn c_066_new_uid_is_version_7() {
     let server = server::shared();
     for via in BOTH {
         let uid = request_new_uid(&mut Agent::new(&server, via));
@@ -210,7 +216,12 @@ fn c_067_unique_uids() {
         let mut message = messages::bare(agent.uid, 0);
         message.flags = 1;
         let reply = agent.request(&message);
-        uids.insert(reply.agent_identification.expect("a uid").new_instance_uid);
+        uids.insert(
+            reply
+                .agent_identification
+                .expect("a UID should be present")
+                .new_instance_uid,
+        );
     }
     assert_eq!(uids.len(), 200);
 }
@@ -232,17 +243,17 @@ fn c_068_record_moves() {
         agent.uid = new;
         assert_eq!(agent.send_heartbeat().error_response, None);
         agent.wait_for_session();
-        assert!(!server.has_agent(old), "{via:?}: no ghost stays behind");
+        assert!(!server.has_agent(old), "{via:?}: the old record is removed");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, ampora_proto::wire::RemoteConfigStatuses::Applied);
-        server.agent("the status", new, |agent| {
+        server.wait_for_agent("the status", new, |agent| {
             agent["config"]["status"] == "applied"
         });
     }
 }
 
-fn c_069_numbers_across_the_change() {
+fn c_069_sequence_numbers_after_uid_change() {
     let server = server::shared();
     for via in BOTH {
         for keeps_sequence in [true, false] {
@@ -263,7 +274,7 @@ fn c_069_numbers_across_the_change() {
                 .count();
             assert!(
                 asked <= 1,
-                "{via:?}, goes on: {keeps_sequence}: asked {asked} times"
+                "{via:?}, keeps its sequence: {keeps_sequence}: asked {asked} times"
             );
             assert!(replies.iter().all(|reply| reply.error_response.is_none()));
         }
@@ -286,7 +297,7 @@ fn c_070_same_uid_again() {
 }
 
 fn c_071_usable_uids() {
-    // `watch` checks this for every message in the suite, including these
+    // the `invariants` module checks this for every message in the suite, including these
     let server = server::shared();
     for via in BOTH {
         let uid = request_new_uid(&mut Agent::new(&server, via));
@@ -294,23 +305,23 @@ fn c_071_usable_uids() {
     }
 }
 
-fn c_072_instance_id_is_no_key() {
+fn c_072_service_instance_id_is_not_the_uid() {
     let server = server::shared();
     let id = messages::uid().to_string();
     let mut agents: Vec<_> = BOTH.map(|via| Agent::new(&server, via)).into();
-    for (at, agent) in agents.iter_mut().enumerate() {
+    for (index, agent) in agents.iter_mut().enumerate() {
         let mut message = agent.full();
         let description = message.agent_description.get_or_insert_default();
         description
             .identifying_attributes
             .push(messages::text("service.instance.id", &id));
-        message.health = Some(messages::health(at == 0, "its own"));
+        message.health = Some(messages::health(index == 0, "its own"));
         assert_eq!(agent.request(&message).agent_identification, None);
     }
-    for (at, agent) in agents.iter().enumerate() {
-        server.agent("its own health", agent.uid, |view| {
+    for (index, agent) in agents.iter().enumerate() {
+        server.wait_for_agent("its own health", agent.uid, |view| {
             view["labels"]["service.instance.id"] == id.as_str()
-                && view["health"]["healthy"] == (at == 0)
+                && view["health"]["healthy"] == (index == 0)
         });
     }
 }

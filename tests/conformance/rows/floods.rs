@@ -1,6 +1,6 @@
 //! Clients that consume resources without sending a complete message.
 //!
-//! A limit closes each kind of connection and counts it, memory use is bounded, and other agents are served.
+//! The server must close and count such connections, keep its memory use bounded, and continue to serve other agents.
 
 use std::net::TcpStream;
 use std::time::Duration;
@@ -15,16 +15,25 @@ use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, CONTINUATION, UPGRADE, Ws};
 
 /// The tests by name.
-pub(crate) const FLOODS: &[(&str, fn())] = &[
-    ("silent_connections_make_room", silent_connections_make_room),
-    ("silent_operators_make_room", silent_operators_make_room),
-    ("dripping_headers_are_cut", dripping_headers_are_cut),
-    ("dripping_bodies_are_cut", dripping_bodies_are_cut),
-    ("message_without_end_is_cut", message_without_end_is_cut),
-    ("unread_answers_are_given_up", unread_answers_are_given_up),
+pub(crate) const FLOOD_TESTS: &[(&str, fn())] = &[
     (
-        "unread_answers_to_operators_are_given_up",
-        unread_answers_to_operators_are_given_up,
+        "silent_agent_connections_are_evicted",
+        silent_agent_connections_are_evicted,
+    ),
+    (
+        "silent_admin_connections_are_evicted",
+        silent_admin_connections_are_evicted,
+    ),
+    ("slow_headers_time_out", slow_headers_time_out),
+    ("slow_bodies_time_out", slow_bodies_time_out),
+    ("an_endless_message_times_out", an_endless_message_times_out),
+    (
+        "unread_poll_responses_time_out",
+        unread_poll_responses_time_out,
+    ),
+    (
+        "unread_admin_responses_time_out",
+        unread_admin_responses_time_out,
     ),
 ];
 
@@ -35,15 +44,15 @@ fn closed_connections(server: &Server, listener: &str, reason: &str) -> f64 {
     ))
 }
 
-fn silent_connections_make_room() {
-    const SILENT: usize = 4096;
-    const MORE: usize = 200;
+fn silent_agent_connections_are_evicted() {
+    const SLOTS: usize = 4096;
+    const EXCESS: usize = 200;
     let server = Server::start(&["opamp.request_timeout_seconds=3"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let memory = server.peak_memory();
+    let initial_peak = server.peak_memory();
     let mut silent = Vec::new();
-    for number in 0..SILENT + MORE {
-        silent.push(TcpStream::connect(server.opamp).expect("a connection"));
+    for number in 0..SLOTS + EXCESS {
+        silent.push(TcpStream::connect(server.opamp).expect("connecting should succeed"));
         if number % 500 == 0 {
             assert_eq!(
                 bystander.send_heartbeat().error_response,
@@ -57,21 +66,21 @@ fn silent_connections_make_room() {
         assert_eq!(Agent::new(&server, via).hello().error_response, None);
     }
     until_true("all silent connections are closed", || {
-        let all = closed_connections(&server, "opamp", "silent")
+        let closed = closed_connections(&server, "opamp", "silent")
             + closed_connections(&server, "opamp", "overloaded");
-        all >= (SILENT + MORE) as f64
+        closed >= (SLOTS + EXCESS) as f64
     });
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
     drop(silent);
 }
 
-fn silent_operators_make_room() {
+fn silent_admin_connections_are_evicted() {
     const SLOTS: usize = 2048;
     let server = Server::start(&[]);
-    let memory = server.peak_memory();
+    let initial_peak = server.peak_memory();
     let silent: Vec<_> = (0..SLOTS + 100)
-        .map(|_| TcpStream::connect(server.admin).expect("a connection"))
+        .map(|_| TcpStream::connect(server.admin).expect("connecting should succeed"))
         .collect();
     let mut latencies = Latencies::default();
     for _ in 0..10 {
@@ -84,18 +93,18 @@ fn silent_operators_make_room() {
         latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
     assert!(closed_connections(&server, "admin", "overloaded") >= 100.0);
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < SLOTS as u64 * 32 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < SLOTS as u64 * 32 * 1024, "{growth} bytes");
     drop(silent);
 }
 
-fn dripping_headers_are_cut() {
+fn slow_headers_time_out() {
     let server = Server::start(&["opamp.request_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let head = http::head("GET", Server::PATH, &UPGRADE);
     for (listener, address) in [("opamp", server.opamp), ("admin", server.admin)] {
         let before = closed_connections(&server, listener, "silent");
-        let mut drips: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
+        let mut slow_clients: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
         let mut sent = 0;
         until_true("all connections are closed", || {
             assert_eq!(
@@ -107,24 +116,24 @@ fn dripping_headers_are_cut() {
                 server.request_anonymously("GET", "/health/live").status,
                 200
             );
-            // a header that never ends after a valid request line
+            // send a valid request line and then an endless header, one byte at a time
             let byte = head.get(sent).copied().unwrap_or(b'x');
             sent += 1;
-            drips.retain_mut(|http| http.try_send(&[byte]));
-            drips.is_empty()
+            slow_clients.retain_mut(|http| http.try_send(&[byte]));
+            slow_clients.is_empty()
         });
-        until_true("a count", || {
+        until_true("the metric", || {
             closed_connections(&server, listener, "silent") >= before + 50.0
         });
     }
 }
 
-fn dripping_bodies_are_cut() {
+fn slow_bodies_time_out() {
     let server = Server::start(&["opamp.body_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let (before, memory) = (server.rejected("malformed"), server.peak_memory());
+    let (before, initial_peak) = (server.rejected_count("malformed"), server.peak_memory());
     let bomb = bomb::gzip(3);
-    let mut drips: Vec<_> = (0..60)
+    let mut slow_clients: Vec<_> = (0..60)
         .map(|number| {
             let mut headers = vec![PROTOBUF, ("Transfer-Encoding", "chunked")];
             if number % 2 == 0 {
@@ -146,12 +155,12 @@ fn dripping_bodies_are_cut() {
         );
         let chunk = [b"a\r\n".as_slice(), &bomb[sent..sent + 10], b"\r\n"].concat();
         sent += 10;
-        for http in &mut drips {
+        for http in &mut slow_clients {
             http.try_send(&chunk);
         }
         pause();
     }
-    for http in &mut drips {
+    for http in &mut slow_clients {
         // the response may be lost together with data in transit
         timeout_responses += usize::from(
             http.try_response()
@@ -160,17 +169,19 @@ fn dripping_bodies_are_cut() {
     }
     assert!(
         timeout_responses > 30,
-        "{timeout_responses} of 60 heard why"
+        "{timeout_responses} of 60 clients received 408"
     );
-    until_true("a count", || server.rejected("malformed") >= before + 60.0);
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 32 * 1024 * 1024, "{grown} bytes");
+    until_true("the metric", || {
+        server.rejected_count("malformed") >= before + 60.0
+    });
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 32 * 1024 * 1024, "{growth} bytes");
 }
 
-fn message_without_end_is_cut() {
+fn an_endless_message_times_out() {
     let server = server::with_short_timeouts();
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let before = server.rejected("malformed");
+    let before = server.rejected_count("malformed");
     let mut ws = Ws::open(server.opamp, Server::PATH);
     std::thread::scope(|scope| {
         // empty fragments, so that the message never reaches the size limit
@@ -183,7 +194,7 @@ fn message_without_end_is_cut() {
             sent
         });
         let mut latencies = Latencies::default();
-        until_true("the cut", || {
+        until_true("the connection is closed", || {
             let since = Stopwatch::now();
             assert_eq!(
                 bystander.send_heartbeat().error_response,
@@ -200,20 +211,20 @@ fn message_without_end_is_cut() {
     // the Close frame may be lost together with bytes in transit
     while let Some(frame) = ws.frame() {
         assert!(
-            frame.opcode != CLOSE || ws::code(&frame) == 1008,
+            frame.opcode != CLOSE || ws::close_code(&frame) == 1008,
             "{frame:?}"
         );
     }
-    until_true("a count", || server.rejected("malformed") > before);
+    until_true("the metric", || server.rejected_count("malformed") > before);
 }
 
-fn unread_answers_are_given_up() {
+fn unread_poll_responses_time_out() {
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &vec![b'#'; 900_000])]);
     agent.wait_for_desired(&hash);
-    let memory = server.peak_memory();
+    let initial_peak = server.peak_memory();
     let body = agent.message().encode_to_vec();
     let length = body.len().to_string();
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
@@ -226,7 +237,7 @@ fn unread_answers_are_given_up() {
     // repeated copies of a poll: each response contains the whole offer, and none is read
     let mut http = Http::connect(server.opamp);
     http.send(&poll.repeat(60));
-    until_true("the cut", || {
+    until_true("the connection is closed", || {
         assert_eq!(
             bystander.send_heartbeat().error_response,
             None,
@@ -234,27 +245,29 @@ fn unread_answers_are_given_up() {
         );
         closed_connections(&server, "opamp", "unread") >= 1.0
     });
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 32 * 1024 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 32 * 1024 * 1024, "{growth} bytes");
 }
 
-fn unread_answers_to_operators_are_given_up() {
+fn unread_admin_responses_time_out() {
     let server = Server::start(&[]);
-    let memory = server.peak_memory();
+    let initial_peak = server.peak_memory();
     let request = [
         http::head("GET", "/api/v1/openapi.json", &[]),
         b"\r\n".to_vec(),
     ]
     .concat();
-    let mut greedy: Vec<_> = (0..3).map(|_| Http::connect(server.admin)).collect();
-    for http in &mut greedy {
-        http.stream.set_nonblocking(true).expect("nonblocking");
+    let mut clients: Vec<_> = (0..3).map(|_| Http::connect(server.admin)).collect();
+    for http in &mut clients {
+        http.stream
+            .set_nonblocking(true)
+            .expect("the socket should become nonblocking");
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }
-    until_true("the cuts", || {
+    until_true("the connections are closed", || {
         closed_connections(&server, "admin", "unread") >= 3.0
     });
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }

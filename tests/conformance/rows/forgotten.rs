@@ -1,4 +1,4 @@
-//! Agents that are removed from the fleet, and agents that return afterwards.
+//! Forgetting agents (removing their records from the fleet), and what happens when they connect again.
 
 use http::StatusCode;
 use serde_json::Value;
@@ -10,36 +10,36 @@ use crate::server::Server;
 use crate::ws::End;
 
 /// The tests by name.
-pub(crate) const FORGOTTEN: &[(&str, fn())] = &[
+pub(crate) const FORGOTTEN_AGENT_TESTS: &[(&str, fn())] = &[
     (
         "restarts_with_a_new_uid_leave_one_agent",
         restarts_with_a_new_uid_leave_one_agent,
     ),
     (
-        "a_silent_agent_is_forgotten_over_its_socket",
-        a_silent_agent_is_forgotten_over_its_socket,
+        "forgetting_a_silent_agent_closes_its_socket",
+        forgetting_a_silent_agent_closes_its_socket,
     ),
     (
-        "a_forgotten_agent_says_everything_again",
-        a_forgotten_agent_says_everything_again,
+        "a_forgotten_agent_resends_its_full_state",
+        a_forgotten_agent_resends_its_full_state,
     ),
     (
         "a_forgotten_agent_makes_room_for_another",
         a_forgotten_agent_makes_room_for_another,
     ),
     (
-        "a_full_token_replaces_its_own_disconnected_agent",
-        a_full_token_replaces_its_own_disconnected_agent,
+        "a_token_at_its_limit_evicts_its_own_disconnected_agent",
+        a_token_at_its_limit_evicts_its_own_disconnected_agent,
     ),
 ];
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
     let path = format!("/agents/{}", agent.uid);
     let (status, _) = server.request("DELETE", &path, &Value::Null);
-    StatusCode::from_u16(status).expect("a status")
+    StatusCode::from_u16(status).expect("a status should be returned")
 }
 
-/// The opamp extension of a collector behaves like this if it has no configured UID.
+/// A collector's OpAMP extension uses a new UID after every restart unless a UID is configured.
 fn restarts_with_a_new_uid_leave_one_agent() {
     let server = Server::start(&["agents.forget_after_seconds=10"]);
     let total = || server.get("/agents")["total"].as_u64();
@@ -55,15 +55,15 @@ fn restarts_with_a_new_uid_leave_one_agent() {
         assert_eq!(last.send_heartbeat().error_response, None);
         total() == Some(1)
     });
-    let left = server.get("/agents");
-    assert_eq!(left["items"][0]["instance_uid"], last.uid.to_string());
-    assert_eq!(left["items"][0]["state"], "connected");
+    let remaining = server.get("/agents");
+    assert_eq!(remaining["items"][0]["instance_uid"], last.uid.to_string());
+    assert_eq!(remaining["items"][0]["state"], "connected");
     let index = server.metric("ampora_raft_last_log_index");
     assert!(index < 1_000.0, "{index} entries for a hundred agents");
 }
 
 /// An agent that is silent for too long is disconnected, and can be removed although its connection is open.
-fn a_silent_agent_is_forgotten_over_its_socket() {
+fn forgetting_a_silent_agent_closes_its_socket() {
     let server = Server::start(&[
         "opamp.heartbeat_window_seconds=1",
         "opamp.ping_interval_seconds=600",
@@ -71,7 +71,7 @@ fn a_silent_agent_is_forgotten_over_its_socket() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     agent.send_heartbeats(2);
     assert_eq!(forget(&server, &agent), StatusCode::CONFLICT);
-    server.agent("its silence", agent.uid, |agent| {
+    server.wait_for_agent("the timeout", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
     assert_eq!(forget(&server, &agent), StatusCode::NO_CONTENT);
@@ -86,15 +86,17 @@ fn a_silent_agent_is_forgotten_over_its_socket() {
 
 /// The session still exists, because it waits for the result of a restart. Its state must be discarded together with
 /// the record.
-fn a_forgotten_agent_says_everything_again() {
+fn a_forgotten_agent_resends_its_full_state() {
     let server = Server::start(&[]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let (status, _) = server.dispatch("restart", agent.uid);
     assert_eq!(status, 202);
-    agent.next_that("a restart", |message| message.command.is_some());
+    agent.next_matching("a restart", |message| message.command.is_some());
     let (uid, label, sequence) = (agent.uid, agent.label.clone(), agent.sequence);
     drop(agent);
-    server.agent("its end", uid, |agent| agent["state"] == "disconnected");
+    server.wait_for_agent("the disconnect", uid, |agent| {
+        agent["state"] == "disconnected"
+    });
     let (status, _) = server.request("DELETE", &format!("/agents/{uid}"), &Value::Null);
     assert_eq!(status, 204);
     let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
@@ -102,7 +104,7 @@ fn a_forgotten_agent_says_everything_again() {
     assert_resends_full_state(agent);
 }
 
-/// The agent continues normally and is asked for its full state, because the server no longer knows it.
+/// Checks that a forgotten agent that continues to send heartbeats is asked for its full state.
 fn assert_resends_full_state(mut agent: Agent<'_>) {
     until_true("a request for the full state", || {
         messages::requests_full_state(&agent.send_heartbeat())
@@ -115,15 +117,15 @@ fn a_forgotten_agent_makes_room_for_another() {
     let server = Server::start(&["agents.max=1"]);
     let mut first = Agent::introduced(&server, Via::WebSocket);
     let mut second = Agent::new(&server, Via::WebSocket);
-    let before = server.rejected("overload");
+    let before = server.rejected_count("overload");
     assert!(
         messages::error(&second.hello()).is_some(),
         "the limit is reached"
     );
-    assert_eq!(server.rejected("overload"), before + 1.0);
+    assert_eq!(server.rejected_count("overload"), before + 1.0);
     assert_eq!(forget(&server, &first), StatusCode::CONFLICT);
     first.send_part(messages::goodbye);
-    server.agent("its goodbye", first.uid, |agent| {
+    server.wait_for_agent("its goodbye", first.uid, |agent| {
         agent["state"] == "disconnected"
     });
     assert_eq!(forget(&server, &first), StatusCode::NO_CONTENT);
@@ -132,11 +134,11 @@ fn a_forgotten_agent_makes_room_for_another() {
     second.wait_for_session();
 }
 
-fn a_full_token_replaces_its_own_disconnected_agent() {
+fn a_token_at_its_limit_evicts_its_own_disconnected_agent() {
     let server = Server::start(&["opamp.auth=token", "agents.max=2", "agents.max_per_token=1"]);
     let labels = serde_json::json!({"labels": {"team": "core"}});
-    let tokens = [(); 2].map(|()| server.enrollment_token(&labels).1);
-    let come_and_go = |token: &str| {
+    let tokens = [(); 2].map(|()| server.create_enrollment_token(&labels).1);
+    let enroll_and_disconnect = |token: &str| {
         let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), token);
         until_true("the enrollment", || {
             let reply = agent.hello();
@@ -144,12 +146,12 @@ fn a_full_token_replaces_its_own_disconnected_agent() {
         });
         agent.wait_for_session();
         agent.send_part(messages::goodbye);
-        server.agent("its goodbye", agent.uid, |agent| {
+        server.wait_for_agent("its goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
         agent
     };
-    let [other, replaced, _] = [0, 1, 1].map(|token| come_and_go(&tokens[token]));
+    let [other, replaced, _] = [0, 1, 1].map(|token| enroll_and_disconnect(&tokens[token]));
     assert_eq!(forget(&server, &replaced), StatusCode::NOT_FOUND);
     assert_eq!(forget(&server, &other), StatusCode::NO_CONTENT);
     for warning in ["1 of 1 agents are known", "2 of 2 agents are known"] {

@@ -1,4 +1,4 @@
-//! G. The capabilities of both sides, and that they are respected.
+//! G. Capabilities: what the server announces, and how it respects those of the agent.
 
 use ampora_proto::wire::{PackageStatuses, RemoteConfigStatuses};
 
@@ -17,16 +17,21 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         74,
         "derived",
-        "The first message of each connection and after a restart of the server does so, too.",
+        "The first message of each connection and after a restart of the server also carries capabilities.",
         c_074_first_of_each_connection
     ),
     row!(
         75,
         "MAY",
-        "Later messages may contain 0, which never means no capabilities.",
+        "Later messages may set the capabilities to 0, which means that they are unchanged.",
         c_075_later_messages
     ),
-    row!(76, "MUST", "Undefined bits are 0.", c_076_defined_bits),
+    row!(
+        76,
+        "MUST",
+        "Undefined capability bits are 0.",
+        c_076_defined_bits
+    ),
     row!(
         77,
         "derived",
@@ -36,13 +41,13 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         78,
         "derived",
-        "Unknown bits of agents are tolerated and kept.",
+        "Unknown capability bits of an agent are tolerated and stored.",
         c_078_unknown_bits
     ),
     row!(
         79,
         "MUST",
-        "What an agent does not support is never sent to it.",
+        "The server never sends anything that the agent does not support.",
         c_079_nothing_unsupported
     ),
     row!(
@@ -60,8 +65,8 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         82,
         "derived",
-        "Parts without their capability bit are tolerated and cause no offer.",
-        c_082_parts_without_their_bit
+        "Message parts whose capability was not announced are tolerated and cause no offer.",
+        c_082_parts_without_their_capability
     ),
 ];
 
@@ -77,7 +82,7 @@ fn c_073_first_message() {
 
 fn c_074_first_of_each_connection() {
     let server = Server::start(&[]);
-    let mut known = Vec::new();
+    let mut saved_agents = Vec::new();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.reconnect();
@@ -86,16 +91,16 @@ fn c_074_first_of_each_connection() {
             0x1,
             "{via:?}, another connection"
         );
-        known.push((via, agent.uid, agent.sequence, agent.label.clone()));
+        saved_agents.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
     let server = server.kill_and_restart();
-    for (via, uid, sequence, label) in known {
+    for (via, uid, sequence, label) in saved_agents {
         let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         assert_eq!(
             agent.send_heartbeat().capabilities & 0x1,
             0x1,
-            "{via:?}, another start"
+            "{via:?}, after a restart"
         );
     }
 }
@@ -119,7 +124,7 @@ fn c_076_defined_bits() {
         assert_eq!(agent.hello().capabilities & !0x7F, 0);
     }
     assert!(
-        crate::watch::messages() > 0,
+        crate::invariants::checked_messages() > 0,
         "every message of the suite is checked for this"
     );
 }
@@ -138,7 +143,7 @@ fn c_078_unknown_bits() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
-        let view = server.agent("64 bits", agent.uid, |agent| {
+        let view = server.wait_for_agent("64 bits", agent.uid, |agent| {
             agent["capabilities"]
                 .as_array()
                 .is_some_and(|names| names.len() == 64)
@@ -150,20 +155,21 @@ fn c_078_unknown_bits() {
 fn c_079_nothing_unsupported() {
     let server = server::shared();
     for via in BOTH {
-        let mut witness = Agent::introduced(&server, via);
-        let mut agent = Agent::with_uid(&server, via, messages::uid(), witness.label.clone());
+        let mut capable_agent = Agent::introduced(&server, via);
+        let mut agent = Agent::with_uid(&server, via, messages::uid(), capable_agent.label.clone());
         agent.capabilities = 0x1;
         agent.send_part(|message| {
-            message.agent_description = Some(messages::description(&[("conf", &witness.label)]));
+            message.agent_description =
+                Some(messages::description(&[("conf", &capable_agent.label)]));
             message.available_components = Some(ampora_proto::wire::AvailableComponents {
                 hash: vec![1; 32].into(),
                 ..Default::default()
             });
         });
         agent.wait_for_session();
-        let hash = server.assign_yaml(&witness.label, "a: 1\n");
+        let hash = server.assign_yaml(&capable_agent.label, "a: 1\n");
         agent.wait_for_desired(&hash);
-        witness.offer();
+        capable_agent.offer();
         let (status, response) = server.dispatch("restart", agent.uid);
         assert_eq!(status, 409, "{response}");
         let (status, response) = server.dispatch("push_config", agent.uid);
@@ -191,7 +197,7 @@ fn c_080_changing_capabilities() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let accepting = agent.capabilities;
+        let all_capabilities = agent.capabilities;
         agent.capabilities &= !0x2;
         agent.send_heartbeat();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -202,7 +208,7 @@ fn c_080_changing_capabilities() {
                 .iter()
                 .all(|message| message.remote_config.is_none())
         );
-        agent.capabilities = accepting;
+        agent.capabilities = all_capabilities;
         agent.send_heartbeat();
         assert_eq!(
             agent.offer().config_hash,
@@ -224,7 +230,7 @@ fn c_081_without_reports_status() {
     }
 }
 
-fn c_082_parts_without_their_bit() {
+fn c_082_parts_without_their_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);

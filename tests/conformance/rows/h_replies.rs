@@ -1,9 +1,9 @@
-//! H. Every message has a reply, and rules for its content.
+//! H. Replies: every message gets one, and its content follows certain rules.
 
 use ampora_proto::wire::{CustomMessage, ServerErrorResponseType};
 use prost::Message;
 
-use crate::agent::{Agent, BOTH, Link, Via};
+use crate::agent::{Agent, BOTH, Via};
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -20,19 +20,19 @@ pub(crate) const ROWS: &[Row] = &[
         84,
         "MUST",
         "A message that could not be processed is answered with an error.",
-        c_084_failure_is_said
+        c_084_failure_is_reported
     ),
     row!(
         85,
         "MUST",
-        "A message that was processed is answered without one.",
+        "A message that was processed is answered without an error.",
         c_085_success_has_no_error
     ),
     row!(
         86,
         "must",
         "An error reply contains only the error and the UID.",
-        c_086_error_stands_alone
+        c_086_error_has_no_other_parts
     ),
     row!(
         87,
@@ -43,14 +43,14 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         88,
         "derived",
-        "A disconnect message and a Close frame in one segment end the connection regularly.",
-        c_088_goodbye_with_close
+        "A disconnect message and a Close frame in one TCP segment end the connection normally.",
+        c_088_disconnect_message_with_close_frame
     ),
     row!(
         89,
         "derived",
         "A message without changes is answered without changes, so that there is no endless exchange.",
-        c_089_no_ping_pong
+        c_089_no_endless_exchange
     ),
     row!(
         90,
@@ -87,11 +87,11 @@ fn c_083_every_message_is_answered() {
     }
 }
 
-fn c_084_failure_is_said() {
+fn c_084_failure_is_reported() {
     let server = Server::start(&["agents.max=2"]);
     let _connected = BOTH.map(|via| Agent::introduced(&server, via));
     for via in BOTH {
-        let before = server.rejected("overload");
+        let before = server.rejected_count("overload");
         let mut agent = Agent::new(&server, via);
         let reply = agent.hello();
         assert_eq!(
@@ -100,7 +100,7 @@ fn c_084_failure_is_said() {
             "{reply:?}"
         );
         assert!(!server.has_agent(agent.uid));
-        assert!(server.rejected("overload") > before);
+        assert!(server.rejected_count("overload") > before);
     }
 }
 
@@ -116,7 +116,7 @@ fn c_085_success_has_no_error() {
     }
 }
 
-fn c_086_error_stands_alone() {
+fn c_086_error_has_no_other_parts() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -138,34 +138,34 @@ fn c_087_no_empty_error() {
     let mut agent = Agent::new(&server, Via::WebSocket);
     let body = agent.full().encode_to_vec();
     agent.ws().send_body(&body);
-    let frame = agent.ws().frame().expect("a reply");
-    // field 2 would have the key 0x12 right after the UID
+    let frame = agent.ws().frame().expect("the server should reply");
+    // `error_response` (field 2, key 0x12) would follow the header byte and the 18 bytes of the UID field
     assert_eq!(frame.opcode, BINARY);
     assert_ne!(frame.payload[19], 0x12);
-    assert_eq!(ws::read(&frame).error_response, None);
+    assert_eq!(ws::decode_message(&frame).error_response, None);
 }
 
-fn c_088_goodbye_with_close() {
+fn c_088_disconnect_message_with_close_frame() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let mut message = agent.message();
     messages::goodbye(&mut message);
-    let body = ws::framed(&message.encode_to_vec());
+    let body = ws::with_header(&message.encode_to_vec());
     let close = ws::frame(0x80 | CLOSE, &1000_u16.to_be_bytes(), true);
     let segment = [ws::frame(0x80 | BINARY, &body, true), close].concat();
     agent.ws().http.send(&segment);
     assert_eq!(agent.end(), End::Close(1000));
-    server.agent("goodbye", agent.uid, |agent| {
+    server.wait_for_agent("goodbye", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
     let uid = agent.uid.to_string();
-    let loud = server.log().lines().any(|line| {
+    let has_warning = server.log().lines().any(|line| {
         line.contains(&uid) && (line.contains("\"ERROR\"") || line.contains("\"WARN\""))
     });
-    assert!(!loud, "a disconnect is not logged as an error");
+    assert!(!has_warning, "a disconnect is not logged as an error");
 }
 
-fn c_089_no_ping_pong() {
+fn c_089_no_endless_exchange() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -203,7 +203,7 @@ fn c_090_texts_without_secrets() {
             &messages::field(3, b"token=hunter2\xFF"),
         ));
         let reply = agent.request_bytes(&broken);
-        let error = reply.error_response.expect("an error");
+        let error = reply.error_response.expect("the reply should be an error");
         assert!(error.error_message.len() > 10, "{}", error.error_message);
         for secret in ["hunter2", ".rs:", "panicked", "/src/"] {
             assert!(
@@ -212,6 +212,5 @@ fn c_090_texts_without_secrets() {
                 error.error_message
             );
         }
-        assert!(matches!(agent.link, Link::WebSocket(_) | Link::Http(_)));
     }
 }

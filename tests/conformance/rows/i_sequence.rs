@@ -32,30 +32,30 @@ pub(crate) const ROWS: &[Row] = &[
         97,
         "derived",
         "An agent that starts again from 0 with a full report is accepted without a request.",
-        c_097_agent_begins_anew
+        c_097_agent_restarts_from_zero
     ),
     row!(
         98,
         "derived",
-        "After the full report, replies no longer request it.",
+        "After a full report, replies no longer request the full state.",
         c_098_flag_is_cleared
     ),
     row!(
         99,
         "derived",
-        "A gap causes only one request.",
+        "A gap causes only one request for the full state.",
         c_099_one_gap_one_request
     ),
     row!(
         100,
         "derived",
-        "An unanswered request is repeated at a limited rate.",
-        c_100_damped_repetition
+        "An unanswered request for the full state is repeated at a limited rate.",
+        c_100_repeated_requests_are_rate_limited
     ),
     row!(
         101,
         "derived",
-        "Every node knows the sequence numbers, or requests the full state once.",
+        "A node that takes over an agent either has its sequence number or requests the full state once.",
         c_101_agents_that_move_to_another_node
     ),
     row!(
@@ -147,10 +147,10 @@ fn c_095_unknown_agent_is_asked() {
         assert_eq!(
             full_state_requests(&mut agent, &[0]),
             [true],
-            "{via:?}: a poll with a uid alone"
+            "{via:?}: a message with only a UID"
         );
     }
-    let known: Vec<_> = BOTH
+    let saved_agents: Vec<_> = BOTH
         .map(|via| {
             let mut agent = Agent::introduced(&server, via);
             agent.send_heartbeats(3);
@@ -158,7 +158,7 @@ fn c_095_unknown_agent_is_asked() {
         })
         .into();
     let server = server.kill_and_restart();
-    for (via, uid, sequence, label) in known {
+    for (via, uid, sequence, label) in saved_agents {
         let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         // a crash loses the sequence numbers but not the records, so there is at most one request
@@ -180,12 +180,12 @@ fn c_096_complete_message_is_enough() {
         agent.sequence = 9;
         assert!(
             !messages::requests_full_state(&agent.hello()),
-            "{via:?}: a gap that tells everything"
+            "{via:?}: a full report after a gap"
         );
     }
 }
 
-fn c_097_agent_begins_anew() {
+fn c_097_agent_restarts_from_zero() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -203,7 +203,7 @@ fn c_097_agent_begins_anew() {
                 .all(|reply| reply.flags == 0),
             "{via:?}: no loop"
         );
-        server.agent("the new state", agent.uid, |agent| {
+        server.wait_for_agent("the new state", agent.uid, |agent| {
             agent["health"]["status"] == "StatusStarting" && agent["state"] == "connected"
         });
     }
@@ -235,7 +235,7 @@ fn c_099_one_gap_one_request() {
     }
 }
 
-fn c_100_damped_repetition() {
+fn c_100_repeated_requests_are_rate_limited() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     assert_eq!(full_state_requests(&mut agent, &[9]), [true]);
@@ -251,19 +251,19 @@ fn c_100_damped_repetition() {
 
 fn c_101_agents_that_move_to_another_node() {
     // a node that shuts down passes the sequence numbers on, a killed node does not
-    for (leave, requests_max) in [(stop as fn(Server), 0), (drop, 1)] {
-        let [stays, leaves] = Server::start_pair();
-        let moving = BOTH.map(|via| {
-            let mut agent = Agent::introduced(&leaves, via);
+    for (end_node, requests_max) in [(stop as fn(Server), 0), (drop, 1)] {
+        let [remaining_node, leaving_node] = Server::start_pair();
+        let moving_agents = BOTH.map(|via| {
+            let mut agent = Agent::introduced(&leaving_node, via);
             agent.send_heartbeats(3);
-            let before = stays.agent("its record", agent.uid, |view| {
+            let before = remaining_node.wait_for_agent("its record", agent.uid, |view| {
                 view["labels"]["conf"] == agent.label.as_str()
             });
             (via, agent.uid, agent.sequence, agent.label.clone(), before)
         });
-        leave(leaves);
-        for (via, uid, sequence, label, before) in moving {
-            let mut agent = Agent::with_uid(&stays, via, uid, label);
+        end_node(leaving_node);
+        for (via, uid, sequence, label, before) in moving_agents {
+            let mut agent = Agent::with_uid(&remaining_node, via, uid, label);
             agent.sequence = sequence;
             let replies = agent.send_heartbeats(4);
             let requests = replies
@@ -272,7 +272,7 @@ fn c_101_agents_that_move_to_another_node() {
             let requests = requests.count();
             assert!(requests <= requests_max, "{via:?}: asked {requests} times");
             agent.wait_for_session();
-            let after = stays.agent("its new owner", uid, |view| {
+            let after = remaining_node.wait_for_agent("its new owner", uid, |view| {
                 view["owner_node"].is_u64() && view["owner_node"] != before["owner_node"]
             });
             for part in ["labels", "health", "first_seen", "config"] {
@@ -293,11 +293,11 @@ fn c_102_reconnect_without_report() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_heartbeats(2);
-        let before = server.agent("the agent", agent.uid, |_| true);
+        let before = server.wait_for_agent("the agent", agent.uid, |_| true);
         agent.reconnect();
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
-        let after = server.agent("the agent", agent.uid, |agent| {
+        let after = server.wait_for_agent("the agent", agent.uid, |agent| {
             agent["state"] == "connected"
         });
         for part in ["labels", "health", "first_seen", "config"] {
@@ -327,7 +327,7 @@ fn c_104_all_or_nothing() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let before = server.agent("the agent", agent.uid, |_| true);
+        let before = server.wait_for_agent("the agent", agent.uid, |_| true);
         let mut message = agent.message();
         message.agent_description = Some(messages::description(&[("conf", "changed")]));
         message.health = Some(messages::health(false, "changed"));
@@ -335,7 +335,7 @@ fn c_104_all_or_nothing() {
         // the status of the configuration contains invalid UTF-8
         broken.extend(messages::field(7, &messages::field(3, &[0xC3, 0x28])));
         assert!(messages::is_bad_request(&agent.request_bytes(&broken)));
-        // the parts after it must be ignored as well
+        // once this valid report is stored, the valid parts of the malformed message must still be absent
         agent.send_part(|message| {
             message.remote_config_status = Some(messages::status(
                 b"other",
@@ -343,7 +343,7 @@ fn c_104_all_or_nothing() {
                 "",
             ))
         });
-        let after = server.agent("the status", agent.uid, |agent| {
+        let after = server.wait_for_agent("the status", agent.uid, |agent| {
             agent["config"]["status"] == "applied"
         });
         assert_eq!(before["labels"], after["labels"], "{via:?}");
@@ -352,7 +352,7 @@ fn c_104_all_or_nothing() {
 }
 
 fn c_105_dropped_message_is_a_gap() {
-    let server = server::small();
+    let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::Http);
     let mut dropped = prost::Message::encode_to_vec(&agent.message());
     dropped.extend(messages::field(200, &[0; 70_000]));

@@ -15,7 +15,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         91,
         "MUST",
-        "An omitted part is unchanged (for the six parts that the server shows).",
+        "An omitted part is unchanged (for the six parts that the REST API exposes).",
         c_091_omitted_is_unchanged
     ),
     row!(
@@ -59,18 +59,18 @@ fn packages(names: &[&str]) -> PackageStatuses {
     }
 }
 
-/// Returns everything in the REST API that the agent has reported.
+/// Returns each part that the agent has reported, as the REST API returns it.
 fn reported_state(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Value)> {
-    let record = server.agent("the agent", agent.uid, |_| true);
-    let below = |path| server.agent_resource("a body", agent.uid, path, |_| true);
+    let record = server.wait_for_agent("the agent", agent.uid, |_| true);
+    let resource = |path| server.wait_for_resource("a body", agent.uid, path, |_| true);
     vec![
         ("labels", record["labels"].clone()),
-        ("health", below("/health")),
+        ("health", resource("/health")),
         ("packages", record["packages"].clone()),
         ("status", record["config"]["status"].clone()),
         ("reported", record["config"]["reported_hash"].clone()),
-        ("effective", below("/effective-config")["files"].clone()),
-        ("components", below("/components")),
+        ("effective", resource("/effective-config")["files"].clone()),
+        ("components", resource("/components")),
     ]
 }
 
@@ -87,13 +87,13 @@ fn agent_with_all_parts(server: &Server, via: Via) -> Agent<'_> {
         "",
     ));
     assert_eq!(agent.request(&full).error_response, None);
-    server.agent("all parts", agent.uid, |agent| {
+    server.wait_for_agent("all parts", agent.uid, |agent| {
         agent["packages"]["installed"] == 2 && agent["config"]["status"] == "applied"
     });
     agent
 }
 
-/// A function that changes one part, and the names of the resources that show it.
+/// A function that changes one part, and the entries of [`reported_state`] that should change with it.
 type Change = (fn(&mut AgentToServer), &'static [&'static str]);
 
 const CHANGES: [Change; 6] = [
@@ -136,7 +136,7 @@ fn c_091_omitted_is_unchanged() {
         for (change, parts) in CHANGES {
             let before = reported_state(&server, &agent);
             assert_eq!(agent.send_part(change).error_response, None);
-            let differs = || {
+            let changed_parts = || {
                 let after = reported_state(&server, &agent);
                 let pairs = before
                     .iter()
@@ -144,8 +144,12 @@ fn c_091_omitted_is_unchanged() {
                     .filter(|(old, new)| old.1 != new.1);
                 pairs.map(|(old, _)| old.0).collect::<Vec<_>>()
             };
-            crate::deadline::until_true("the change", || !differs().is_empty());
-            assert_eq!(differs(), parts, "{via:?}: everything else stays");
+            crate::deadline::until_true("the change", || !changed_parts().is_empty());
+            assert_eq!(
+                changed_parts(),
+                parts,
+                "{via:?}: the other parts are unchanged"
+            );
         }
     }
 }
@@ -163,7 +167,7 @@ fn c_092_present_replaces() {
         }
         full.effective_config = Some(messages::effective(&[("a", b"a: 1\n"), ("b", b"b: 1\n")]));
         agent.request(&full);
-        server.agent("the first report", agent.uid, |agent| {
+        server.wait_for_agent("the first report", agent.uid, |agent| {
             agent["labels"]["c"] == "3"
         });
         agent.send_part(|message| {
@@ -175,13 +179,13 @@ fn c_092_present_replaces() {
             message.effective_config = Some(messages::effective(&[("b", b"b: 2\n")]));
         });
         let labels = json!({"a": "1", "service.name": "conformance"});
-        server.agent("labels", agent.uid, |agent| agent["labels"] == labels);
-        server.agent_resource("the tree", agent.uid, "/health", |tree| {
+        server.wait_for_agent("labels", agent.uid, |agent| agent["labels"] == labels);
+        server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["components"]
                 .as_object()
                 .is_some_and(|map| map.len() == 1)
         });
-        server.agent_resource("the files", agent.uid, "/effective-config", |config| {
+        server.wait_for_resource("the files", agent.uid, "/effective-config", |config| {
             config["files"]
                 .as_array()
                 .is_some_and(|files| files.len() == 1)
@@ -199,10 +203,10 @@ fn c_093_empty_replaces() {
             message.agent_description = Some(Default::default());
             message.package_statuses = Some(PackageStatuses::default());
         });
-        server.agent_resource("no files", agent.uid, "/effective-config", |config| {
+        server.wait_for_resource("no files", agent.uid, "/effective-config", |config| {
             config["files"].as_array().is_some_and(Vec::is_empty)
         });
-        server.agent("no labels", agent.uid, |agent| {
+        server.wait_for_agent("no labels", agent.uid, |agent| {
             agent["labels"] == json!({}) && agent["packages"]["installed"] == 0
         });
     }

@@ -1,4 +1,4 @@
-//! J. Reports of agents are stored and shown without changes.
+//! J. Reports of agents are stored, and the REST API returns them unchanged.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         107,
         "derived",
-        "Of a duplicate key, the last value is used. Identifying attributes take precedence.",
+        "If a key occurs twice, the last value is used. Identifying attributes take precedence.",
         c_107_duplicate_keys
     ),
     row!(
@@ -38,7 +38,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         109,
         "derived",
-        "Attributes of health are shown.",
+        "Health attributes are shown.",
         c_109_health_attributes
     ),
     row!(
@@ -62,7 +62,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         113,
         "should",
-        "An effective configuration is not expected without its bit.",
+        "An effective configuration is not expected from an agent that lacks the capability.",
         c_113_effective_config_not_expected
     ),
     row!(
@@ -86,7 +86,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         117,
         "derived",
-        "Text that is not UTF-8 and nesting beyond the cap are malformed.",
+        "Text that is not UTF-8 and nesting beyond the depth limit are malformed.",
         c_117_malformed_text_and_depth
     ),
 ];
@@ -151,7 +151,7 @@ fn c_106_attribute_kinds() {
             "bytes": "\"AP8=\"",
             "null": "null",
         });
-        let agent = server.agent("labels", agent.uid, |agent| {
+        let agent = server.wait_for_agent("labels", agent.uid, |agent| {
             agent["labels"]["int"].is_string()
         });
         assert_eq!(agent["labels"], expected, "{via:?}");
@@ -176,7 +176,7 @@ fn c_107_duplicate_keys() {
         });
     });
     let expected = json!({"env": "last", "host.name": "b"});
-    server.agent("labels", agent.uid, |agent| agent["labels"] == expected);
+    server.wait_for_agent("labels", agent.uid, |agent| agent["labels"] == expected);
 }
 
 fn c_108_health_tree() {
@@ -187,7 +187,7 @@ fn c_108_health_tree() {
             status_time_unix_nano: u64::MAX,
             start_time_unix_nano: 1 << 63,
             last_error: "connection refused".to_owned(),
-            ..messages::health(false, "any words it likes")
+            ..messages::health(false, "an arbitrary text")
         };
         let branch = ComponentHealth {
             component_health_map: [("receiver:otlp".to_owned(), leaf)].into(),
@@ -201,13 +201,13 @@ fn c_108_health_tree() {
                 ..messages::health(false, "StatusRecoverableError")
             });
         });
-        let tree = server.agent_resource("the tree", agent.uid, "/health", |tree| {
+        let tree = server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "StatusRecoverableError"
         });
         assert_eq!(tree["start_time"], json!(null), "not running");
         assert_eq!(tree["status_time"], "2023-11-14T22:13:20.123Z");
         let leaf = &tree["components"]["pipeline:traces"]["components"]["receiver:otlp"];
-        assert_eq!(leaf["status"], "any words it likes");
+        assert_eq!(leaf["status"], "an arbitrary text");
         assert_eq!(leaf["last_error"], "connection refused");
         assert!(leaf["status_time"].is_string(), "{leaf}");
     }
@@ -225,7 +225,7 @@ fn c_109_health_attributes() {
         message.health = Some(health);
     });
     let expected = json!({"error.kind": "none", "n": 3});
-    server.agent_resource("attributes", agent.uid, "/health", |tree| {
+    server.wait_for_resource("attributes", agent.uid, "/health", |tree| {
         tree["attributes"] == expected
     });
 }
@@ -239,7 +239,7 @@ fn c_110_health_and_errors() {
             message.health.get_or_insert_default().healthy = healthy;
             message.health.get_or_insert_default().last_error = error.to_owned();
             assert_eq!(agent.request(&message).error_response, None);
-            server.agent("health", agent.uid, |agent| {
+            server.wait_for_agent("health", agent.uid, |agent| {
                 agent["health"]["healthy"] == healthy && agent["health"]["last_error"] == error
             });
         }
@@ -268,12 +268,13 @@ fn c_111_effective_config_bytes() {
         let reply =
             agent.send_part(|message| message.effective_config = Some(messages::effective(&files)));
         assert_eq!(reply.error_response, None);
-        let view = server.agent_resource("the files", agent.uid, "/effective-config", |config| {
-            config["files"]
-                .as_array()
-                .is_some_and(|view| view.len() == files.len())
-        });
-        let view = view["files"].as_array().expect("files");
+        let view =
+            server.wait_for_resource("the files", agent.uid, "/effective-config", |config| {
+                config["files"]
+                    .as_array()
+                    .is_some_and(|view| view.len() == files.len())
+            });
+        let view = view["files"].as_array().expect("files should be present");
         for (name, _) in &files {
             assert!(view.iter().any(|file| file["name"] == *name), "{name:.40}");
         }
@@ -293,7 +294,7 @@ fn c_112_effective_config_secrets() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let yaml = b"exporters:\n  otlp:\n    endpoint: example.org:4317\n    headers:\n      authorization: Bearer hunter2\n    password: hunter2\n";
     agent.send_part(|message| message.effective_config = Some(messages::effective(&[("", yaml)])));
-    let view = server.agent_resource("the file", agent.uid, "/effective-config", |config| {
+    let view = server.wait_for_resource("the file", agent.uid, "/effective-config", |config| {
         config["files"][0]["body"]
             .as_str()
             .is_some_and(|body| body.contains("example.org"))
@@ -306,11 +307,12 @@ fn c_112_effective_config_secrets() {
     assert!(!String::from_utf8_lossy(&refused.body).contains("example.org"));
     assert!(!server.log().contains("hunter2"));
     use std::os::unix::fs::PermissionsExt;
-    let bodies = std::fs::metadata(server.data_dir().join("bodies")).expect("a directory");
+    let bodies = std::fs::metadata(server.data_dir().join("bodies"))
+        .expect("the directory should be accessible");
     assert_eq!(
         bodies.permissions().mode() & 0o077,
         0,
-        "other roles cannot read it"
+        "other users cannot read it"
     );
 }
 
@@ -335,12 +337,12 @@ fn c_114_disconnected_keeps_status() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        let view = server.agent("goodbye", agent.uid, |agent| {
+        let view = server.wait_for_agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
-        assert_eq!(view["health"]["healthy"], true, "{via:?}: its last word");
+        assert_eq!(view["health"]["healthy"], true, "{via:?}: its last report");
         assert_eq!(view["labels"]["conf"], agent.label.as_str());
-        server.agent_resource("the tree", agent.uid, "/health", |tree| {
+        server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "StatusOK"
         });
     }
@@ -358,11 +360,12 @@ fn c_115_signs_of_life() {
             |message| message.connection_settings_request = Some(Default::default()),
         ];
         for part in kinds {
-            let before = server.agent("the agent", agent.uid, |_| true)["last_seen"].clone();
+            let before =
+                server.wait_for_agent("the agent", agent.uid, |_| true)["last_seen"].clone();
             // `last_seen` has a resolution of one millisecond.
             crate::deadline::pause();
             agent.send_part(part);
-            let view = server.agent("a sign of life", agent.uid, |agent| {
+            let view = server.wait_for_agent("a sign of life", agent.uid, |agent| {
                 agent["last_seen"].as_str() > before.as_str()
             });
             assert_eq!(view["last_seen_exact"], true, "{via:?}");
@@ -384,7 +387,7 @@ fn c_116_huge_reports() {
         .map(|number| (format!("component{number}"), details.clone()))
         .collect();
     std::thread::scope(|scope| {
-        let huge = BOTH.map(|via| {
+        let senders = BOTH.map(|via| {
             let (server, components) = (&server, &components);
             scope.spawn(move || {
                 let mut agent = Agent::introduced(server, via);
@@ -403,7 +406,10 @@ fn c_116_huge_reports() {
             })
         });
         let mut latencies = Latencies::default();
-        while !huge.iter().all(std::thread::ScopedJoinHandle::is_finished) {
+        while !senders
+            .iter()
+            .all(std::thread::ScopedJoinHandle::is_finished)
+        {
             let since = Stopwatch::now();
             assert_eq!(bystander.send_heartbeat().error_response, None);
             latencies.record(since.elapsed());
@@ -427,7 +433,7 @@ fn deep_health_tree(levels: usize) -> Vec<u8> {
 fn c_117_malformed_text_and_depth() {
     let server = server::shared();
     for via in BOTH {
-        let before = server.rejected("malformed");
+        let before = server.rejected_count("malformed");
         let mut agent = Agent::introduced(&server, via);
         let bad_text = messages::field(5, &messages::field(3, b"\xF0\x28\x8C\x28"));
         let bad_key = messages::field(5, &messages::field(6, &messages::field(1, b"\xFF")));
@@ -443,10 +449,10 @@ fn c_117_malformed_text_and_depth() {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
         }
         assert!(
-            server.rejected("malformed") >= before + 4.0,
+            server.rejected_count("malformed") >= before + 4.0,
             "each message is counted"
         );
-        let view = server.agent("the agent", agent.uid, |_| true);
+        let view = server.wait_for_agent("the agent", agent.uid, |_| true);
         assert_eq!(
             view["health"]["status"], "StatusOK",
             "the malformed messages are ignored: {view}"
@@ -458,7 +464,7 @@ fn c_117_malformed_text_and_depth() {
             "a deep tree is accepted"
         );
         until_true("the deep tree", || {
-            let tree = server.agent_resource("a tree", agent.uid, "/health", |_| true);
+            let tree = server.wait_for_resource("a tree", agent.uid, "/health", |_| true);
             tree["components"]["c"]["components"]["c"].is_object()
         });
     }

@@ -8,7 +8,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         132,
         "MUST",
-        "File names are unique, and a single file may have an empty one.",
+        "File names are unique, and a single file may have an empty name.",
         c_132_file_names
     ),
     row!(
@@ -37,19 +37,27 @@ fn c_132_file_names() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign(&agent.label, &[("", "text/yaml", b"a: 1\n")]);
-        let files = agent.offer().config.expect("files").config_map;
+        let files = agent
+            .offer()
+            .config
+            .expect("files should be present")
+            .config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), [""]);
         server.assign(
             &agent.label,
             &[("b", "text/yaml", b"b: 1\n"), ("a", "text/yaml", b"a: 1\n")],
         );
-        let files = agent.offer().config.expect("files").config_map;
+        let files = agent
+            .offer()
+            .config
+            .expect("files should be present")
+            .config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), ["a", "b"]);
     }
-    let twice = serde_json::json!({"files": [{"name": "a", "body": "x: 1"}, {"name": "a", "body": "y: 1"}]});
+    let duplicate_names = serde_json::json!({"files": [{"name": "a", "body": "x: 1"}, {"name": "a", "body": "y: 1"}]});
     assert_eq!(
         server
-            .request("POST", "/configurations/twice/versions", &twice)
+            .request("POST", "/configurations/twice/versions", &duplicate_names)
             .0,
         422
     );
@@ -63,7 +71,11 @@ fn c_133_content_type() {
             &agent.label,
             &[("a", "text/yaml", b"a: 1\n"), ("b", "text/x-other", b"...")],
         );
-        let files = agent.offer().config.expect("files").config_map;
+        let files = agent
+            .offer()
+            .config
+            .expect("files should be present")
+            .config_map;
         assert_eq!(files["a"].content_type, "text/yaml");
         assert_eq!(files["b"].content_type, "text/x-other");
     }
@@ -74,7 +86,11 @@ fn c_134_no_role() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
-        let files = agent.offer().config.expect("files").config_map;
+        let files = agent
+            .offer()
+            .config
+            .expect("files should be present")
+            .config_map;
         assert!(files.values().all(|file| file.role.is_empty()));
     }
 }
@@ -85,29 +101,40 @@ fn c_136_files_with_the_hash() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         let first = agent.offer();
-        assert_eq!(first.config.expect("files").config_map.len(), 1);
+        assert_eq!(
+            first
+                .config
+                .expect("files should be present")
+                .config_map
+                .len(),
+            1
+        );
         agent.report(&[1; 32], ampora_proto::wire::RemoteConfigStatuses::Applied);
         let (status, dispatch) = server.dispatch("push_config", agent.uid);
         assert_eq!(status, 202, "{dispatch}");
         agent.offers.clear();
-        let again = agent.offer();
-        assert_eq!(again.config_hash, first.config_hash);
+        let second_offer = agent.offer();
+        assert_eq!(second_offer.config_hash, first.config_hash);
         assert_eq!(
-            again.config.expect("files").config_map.len(),
+            second_offer
+                .config
+                .expect("files should be present")
+                .config_map
+                .len(),
             1,
-            "whole again"
+            "the files are sent again"
         );
     }
 }
 
 fn c_137_byte_for_byte() {
     let server = server::shared();
-    let every: Vec<u8> = (0..=255).collect();
+    let every_byte: Vec<u8> = (0..=255).collect();
     let large: Vec<u8> = (0..900_000_u32)
         .map(|at| (at * 7 / 8).to_le_bytes()[0])
         .collect();
     let files: [(&str, &str, &[u8]); 4] = [
-        ("every byte", "application/octet-stream", &every),
+        ("every byte", "application/octet-stream", &every_byte),
         ("large", "application/octet-stream", &large),
         (
             "ünï/cödé ☂.yaml",
@@ -121,7 +148,7 @@ fn c_137_byte_for_byte() {
         let hash = server.assign(&agent.label, &files);
         let offer = agent.offer();
         assert_eq!(offer.config_hash, hash);
-        let map = offer.config.expect("files").config_map;
+        let map = offer.config.expect("files should be present").config_map;
         assert_eq!(map.len(), files.len());
         for (name, content_type, body) in files {
             let file = &map[name];

@@ -1,5 +1,5 @@
-//! K. Offers over time: agents without a configuration, agents that ignore offers, hashes of other servers, and
-//! permissions.
+//! K. Special cases of configuration offers: agents without a configuration, agents that ignore offers, hashes from
+//! other servers, and permissions.
 
 use ampora_proto::wire::RemoteConfigStatuses::{Applied, Failed, Unset};
 use serde_json::json;
@@ -20,7 +20,7 @@ pub(crate) const ROWS: &[Row] = &[
         138,
         "may",
         "If a new description changes the desired configuration, the same reply contains the offer.",
-        c_138_description_changes_what_is_wanted
+        c_138_new_description_changes_the_offer
     ),
     row!(
         139,
@@ -38,13 +38,13 @@ pub(crate) const ROWS: &[Row] = &[
         141,
         "derived",
         "The reply that requests the full state may also contain an offer.",
-        c_141_offer_beside_the_flag
+        c_141_offer_with_full_state_request
     ),
     row!(
         142,
         "derived",
         "Configurations are validated, and only authorized users can assign them.",
-        c_142_who_may_assign
+        c_142_assignments_are_validated_and_authorized
     ),
 ];
 
@@ -61,8 +61,8 @@ fn c_135_nothing_assigned() {
         );
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        server.group(&agent.label, &json!({"configuration": null}));
-        server.agent("nothing is wanted", agent.uid, |agent| {
+        server.put_group(&agent.label, &json!({"configuration": null}));
+        server.wait_for_agent("the unassignment", agent.uid, |agent| {
             agent["config"]["desired_hash"].is_null()
         });
         let full = agent.full();
@@ -71,7 +71,7 @@ fn c_135_nothing_assigned() {
         agent.send_heartbeats(5);
         assert_eq!(
             agent.offers_seen, 1,
-            "{via:?}: nothing is sent when nothing is wanted"
+            "{via:?}: nothing is sent without an assignment"
         );
         // an empty configuration is an explicit assignment
         let hash = server.assign(&agent.label, &[]);
@@ -81,7 +81,7 @@ fn c_135_nothing_assigned() {
     }
 }
 
-fn c_138_description_changes_what_is_wanted() {
+fn c_138_new_description_changes_the_offer() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -105,7 +105,10 @@ fn c_139_ignored_offer() {
         for _ in 0..3 {
             agent.report(b"", Unset);
         }
-        assert_eq!(agent.offers_seen, 1, "{via:?}: a minute has to pass");
+        assert_eq!(
+            agent.offers_seen, 1,
+            "{via:?}: no second offer within a minute"
+        );
     }
 }
 
@@ -127,7 +130,7 @@ fn c_140_foreign_hash() {
     }
 }
 
-fn c_141_offer_beside_the_flag() {
+fn c_141_offer_with_full_state_request() {
     let server = server::shared();
     for via in BOTH {
         let label = messages::name();
@@ -150,7 +153,7 @@ fn c_141_offer_beside_the_flag() {
     }
 }
 
-fn c_142_who_may_assign() {
+fn c_142_assignments_are_validated_and_authorized() {
     let server = server::shared();
     for (method, path) in [
         ("PUT", "/api/v1/groups/x"),

@@ -13,26 +13,26 @@ pub(crate) const ROWS: &[Row] = &[
         118,
         "MUST",
         "Without AcceptsRemoteConfig nothing is offered.",
-        c_118_only_who_accepts
+        c_118_offers_require_the_capability
     ),
     row!(119, "MUST", "Every offer has its hash.", c_119_hash_is_set),
     row!(
         120,
         "must",
         "Different contents have different hashes, which do not change after a restart.",
-        c_120_hash_tells_contents_apart
+        c_120_different_contents_have_different_hashes
     ),
     row!(
         121,
         "MUST",
-        "A reported hash that differs is answered with the configuration, an equal one is not.",
+        "The configuration is offered if the reported hash differs from its hash, and not otherwise.",
         c_121_reported_hash_is_compared
     ),
     row!(
         122,
         "derived",
-        "An equal hash is not offered again, except once after FAILED if the agent is healthy.",
-        c_122_equal_hash_whatever_the_status
+        "A configuration whose hash the agent reports is not offered again, except once after FAILED if the agent is healthy.",
+        c_122_equal_hash_is_not_offered_again
     ),
     row!(
         123,
@@ -62,7 +62,7 @@ pub(crate) const ROWS: &[Row] = &[
         127,
         "may",
         "A new configuration is pushed immediately, or delivered with the next poll.",
-        c_127_at_once
+        c_127_new_configuration_is_sent_promptly
     ),
     row!(
         128,
@@ -74,7 +74,7 @@ pub(crate) const ROWS: &[Row] = &[
         129,
         "derived",
         "A status for an older hash does not apply to the newer one.",
-        c_129_word_about_an_older_hash
+        c_129_status_for_an_older_hash
     ),
     row!(
         130,
@@ -101,18 +101,22 @@ fn agent_with_offer(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
 /// Disconnects the agent, waits until its session has ended, and connects it again.
 fn leave_and_reconnect(server: &Server, agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
-    server.agent("no node owns the session", agent.uid, |agent| {
+    server.wait_for_agent("no node owns the session", agent.uid, |agent| {
         agent["owner_node"].is_null()
     });
     agent.reconnect();
     let before = agent.offers_seen;
     agent.send_heartbeat();
-    assert_eq!(agent.offers_seen, before, "{:?}: back", agent.via);
+    assert_eq!(
+        agent.offers_seen, before,
+        "{:?}: after the reconnect",
+        agent.via
+    );
 }
 
-fn assert_nothing_offered(agent: &mut Agent<'_>, beats: usize) {
+fn assert_nothing_offered(agent: &mut Agent<'_>, heartbeats: usize) {
     let before = agent.offers_seen;
-    agent.send_heartbeats(beats);
+    agent.send_heartbeats(heartbeats);
     assert_eq!(
         agent.offers_seen, before,
         "{:?}: nothing is offered",
@@ -120,7 +124,7 @@ fn assert_nothing_offered(agent: &mut Agent<'_>, beats: usize) {
     );
 }
 
-fn c_118_only_who_accepts() {
+fn c_118_offers_require_the_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
@@ -136,7 +140,7 @@ fn c_118_only_who_accepts() {
 }
 
 fn c_119_hash_is_set() {
-    // `watch` checks this for every message in the suite, including these
+    // the `invariants` module checks this for every message in the suite, including these
     let server = server::shared();
     for via in BOTH {
         let (_, hash) = agent_with_offer(&server, via);
@@ -144,7 +148,7 @@ fn c_119_hash_is_set() {
     }
 }
 
-fn c_120_hash_tells_contents_apart() {
+fn c_120_different_contents_have_different_hashes() {
     let server = Server::start(&[]);
     let variants: [&crate::server::Files<'_>; 9] = [
         &[("a", "text/yaml", b"x: 1"), ("b", "text/yaml", b"y: 1")],
@@ -157,14 +161,17 @@ fn c_120_hash_tells_contents_apart() {
         &[("a", "text/yaml", b"xy: 1")],
         &[("a", "text/yaml", b"x: 1 ")],
     ];
-    let hashes =
-        |server: &Server, name: &str| variants.map(|files| server.version(name, files).1).to_vec();
+    let hashes = |server: &Server, name: &str| {
+        variants
+            .map(|files| server.create_version(name, files).1)
+            .to_vec()
+    };
     let first = hashes(&server, "one");
-    let mut different = first.clone();
-    different.sort();
-    different.dedup();
+    let mut distinct = first.clone();
+    distinct.sort();
+    distinct.dedup();
     assert_eq!(
-        different.len(),
+        distinct.len(),
         variants.len(),
         "every difference changes the hash"
     );
@@ -179,7 +186,7 @@ fn c_120_hash_tells_contents_apart() {
         ("a", "text/yaml", b"x: 1"),
     ];
     assert_eq!(
-        server.version("three", &reordered).1,
+        server.create_version("three", &reordered).1,
         first[0],
         "the order of files does not matter"
     );
@@ -202,7 +209,7 @@ fn c_121_reported_hash_is_compared() {
     }
 }
 
-fn c_122_equal_hash_whatever_the_status() {
+fn c_122_equal_hash_is_not_offered_again() {
     let server = server::shared();
     for via in BOTH {
         for status in [Applied, Applying, Failed, Unset] {
@@ -224,7 +231,7 @@ fn c_122_equal_hash_whatever_the_status() {
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: it is healthy");
         agent.report(&hash, Applied);
-        server.agent("it runs it", agent.uid, |agent| {
+        server.wait_for_agent("the applied status", agent.uid, |agent| {
             agent["config"]["status"] == "applied" && agent["config"]["drifted"] == false
         });
         assert_nothing_offered(&mut agent, 3);
@@ -258,7 +265,7 @@ fn c_124_agent_that_never_reports() {
         let full = agent.full();
         agent.request(&full);
         agent.send_heartbeats(3);
-        server.agent("what was sent stands for it", agent.uid, |agent| {
+        server.wait_for_agent("the offer counts as applied", agent.uid, |agent| {
             agent["config"]["drifted"] == false
         });
         agent.reconnect();
@@ -301,7 +308,7 @@ fn c_126_omitted_status() {
     }
 }
 
-fn c_127_at_once() {
+fn c_127_new_configuration_is_sent_promptly() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -327,11 +334,11 @@ fn c_128_quick_changes() {
         server.assign_yaml(&agent.label, "a: 2\n");
         server.assign_yaml(&agent.label, "a: 3\n");
         let last = server.assign_yaml(&agent.label, "a: 4\n");
-        crate::deadline::until_true("the last one", || agent.offer().config_hash == last);
+        crate::deadline::until_true("the last version", || agent.offer().config_hash == last);
         agent.report(&first, Applied);
         agent.report(&last, Applying);
         agent.report(&last, Applied);
-        server.agent("the last one", agent.uid, |agent| {
+        server.wait_for_agent("the last version", agent.uid, |agent| {
             agent["config"]["reported_hash"] == hex::encode(&last)
                 && agent["config"]["drifted"] == false
         });
@@ -339,25 +346,25 @@ fn c_128_quick_changes() {
     }
 }
 
-fn c_129_word_about_an_older_hash() {
+fn c_129_status_for_an_older_hash() {
     let server = server::shared();
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&first, Applying);
-        let view = server.agent("the word", agent.uid, |agent| {
+        let view = server.wait_for_agent("the status", agent.uid, |agent| {
             agent["config"]["status"] == "applying"
         });
         assert_eq!(view["config"]["reported_hash"], hex::encode(&first));
         assert_eq!(view["config"]["drifted"], true, "{via:?}");
         agent.report(&first, Applied);
-        let view = server.agent("the word", agent.uid, |agent| {
+        let view = server.wait_for_agent("the status", agent.uid, |agent| {
             agent["config"]["status"] == "applied"
         });
         assert_eq!(
             view["config"]["drifted"], true,
-            "{via:?}: not what is wanted"
+            "{via:?}: not the desired version"
         );
     }
 }
@@ -367,7 +374,7 @@ fn c_130_status_by_hash() {
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Failed);
-        let view = server.agent("the failure", agent.uid, |agent| {
+        let view = server.wait_for_agent("the failure", agent.uid, |agent| {
             agent["config"]["status"] == "failed"
         });
         assert_eq!(view["config"]["error"], "does not parse");
@@ -375,12 +382,12 @@ fn c_130_status_by_hash() {
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         agent.offer();
         agent.report(&second, Applied);
-        let view = server.agent("success", agent.uid, |agent| {
+        let view = server.wait_for_agent("success", agent.uid, |agent| {
             agent["config"]["status"] == "applied"
         });
         assert_eq!(
             view["config"]["error"], "",
-            "{via:?}: that was the other one"
+            "{via:?}: the error belongs to the first hash"
         );
         assert_eq!(view["config"]["drifted"], false);
     }
@@ -401,8 +408,11 @@ fn c_131_rollback() {
             agent.report(&first, Applied);
             agent.send_heartbeats(2);
         }
-        assert_eq!(agent.offers_seen, before, "{via:?}: it failed here once");
-        server.agent("why is not forgotten", agent.uid, |agent| {
+        assert_eq!(
+            agent.offers_seen, before,
+            "{via:?}: the failed version is not offered"
+        );
+        server.wait_for_agent("the error is still stored", agent.uid, |agent| {
             agent["config"]["reported_hash"] == hex::encode(&first)
                 && agent["config"]["error"] == "does not parse"
         });
@@ -417,7 +427,7 @@ fn c_131_rollback() {
         leave_and_reconnect(&server, &mut agent);
         agent.report(&first, Applied);
         agent.send_heartbeats(3);
-        assert_eq!(agent.offers_seen, before, "{via:?}: after a while");
+        assert_eq!(agent.offers_seen, before, "{via:?}: in a new session");
         let third = server.assign_yaml(&agent.label, "third: 3\n");
         agent.offers.clear();
         assert_eq!(
@@ -426,6 +436,6 @@ fn c_131_rollback() {
             "another configuration is offered"
         );
         let none = json!({"configuration": null});
-        server.group(&agent.label, &none);
+        server.put_group(&agent.label, &none);
     }
 }

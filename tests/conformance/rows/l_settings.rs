@@ -9,19 +9,19 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         143,
         "may",
-        "Each kind of connection settings goes only to agents with the bit for it.",
+        "Each kind of connection settings is sent only to agents with the matching capability.",
         SETTINGS
     ),
     open!(
         144,
         "derived",
-        "Without any kind that applies, connection settings stay unset.",
+        "If no kind applies to the agent, connection settings stay unset.",
         SETTINGS
     ),
     open!(
         145,
         "must",
-        "The hash is set and covers all settings of the agent, omitted ones too.",
+        "The hash is set and covers all settings of the agent, including omitted ones.",
         SETTINGS
     ),
     open!(
@@ -33,13 +33,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         147,
         "derived",
-        "The hash changes with anything in the offer.",
+        "The hash changes whenever anything in the offer changes.",
         SETTINGS
     ),
     open!(
         148,
         "MUST",
-        "A reported hash that differs is answered with the settings.",
+        "The settings are offered if the reported hash differs from their hash.",
         SETTINGS
     ),
     open!(
@@ -57,7 +57,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         151,
         "derived",
-        "An offer carries the complete set that applies.",
+        "An offer carries all settings that apply to the agent.",
         SETTINGS
     ),
     open!(
@@ -118,7 +118,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         162,
         "may",
-        "Other connections are offered by name to agents that take them.",
+        "Other connections are offered by name to agents that accept them.",
         SETTINGS
     ),
     open!(
@@ -136,7 +136,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         165,
         "derived",
-        "Such an offer is complete, because clients replace and do not merge.",
+        "An offer for the OpAMP connection is complete, because clients replace their settings with it.",
         CREDENTIALS
     ),
     open!(
@@ -166,7 +166,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         170,
         "derived",
-        "An agent that switches stays the same agent.",
+        "An agent keeps its identity when it switches credentials.",
         CREDENTIALS
     ),
     open!(
@@ -184,7 +184,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         173,
         "may",
-        "A bootstrap credential is exchanged for one of the agent's own.",
+        "A bootstrap credential is exchanged for a credential that is specific to the agent.",
         CREDENTIALS
     ),
     open!(
@@ -208,13 +208,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         177,
         "recommended",
-        "The key of the authority is kept elsewhere.",
+        "The key of the certificate authority is not stored on the server.",
         CREDENTIALS
     ),
     open!(
         178,
         "derived",
-        "Issued certificates have unique serials, an end, and the client's purpose.",
+        "Issued certificates have unique serial numbers, an expiry date, and the key usage for clients.",
         CREDENTIALS
     ),
     open!(

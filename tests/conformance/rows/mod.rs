@@ -3,12 +3,13 @@
 mod a_endpoint;
 mod b_exchange;
 mod b_framing;
-mod beyond;
 mod c_limits;
 mod d_encoding;
 mod d_http;
 mod e_limits;
+mod extra;
 mod f_identity;
+mod first_contact;
 mod floods;
 mod forgotten;
 mod g_capabilities;
@@ -21,7 +22,6 @@ mod k_offers;
 mod k_rules;
 mod l_settings;
 mod n_requests;
-mod newcomers;
 mod p_liveness;
 mod q_packages;
 mod r_commands;
@@ -40,10 +40,10 @@ mod z_security;
 
 use crate::row::Row;
 
-pub(crate) use beyond::BEYOND;
-pub(crate) use floods::FLOODS;
-pub(crate) use forgotten::FORGOTTEN;
-pub(crate) use newcomers::NEWCOMERS;
+pub(crate) use extra::EXTRA_TESTS;
+pub(crate) use first_contact::NEW_AGENT_TESTS;
+pub(crate) use floods::FLOOD_TESTS;
+pub(crate) use forgotten::FORGOTTEN_AGENT_TESTS;
 
 /// Returns all rows in order.
 pub(crate) fn all() -> Vec<Row> {

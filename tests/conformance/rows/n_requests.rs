@@ -10,7 +10,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         180,
         "derived",
-        "0x40 is announced only while requests are handled.",
+        "The capability 0x40 is announced only if certificate requests are handled.",
         REQUESTS
     ),
     open!(
@@ -22,13 +22,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         182,
         "derived",
-        "A request without its certificate request is refused or ignored.",
+        "A settings request without a certificate request is refused or ignored.",
         REQUESTS
     ),
     open!(
         183,
         "SHOULD",
-        "A certificate request is checked in form, signature, key and names.",
+        "The format, signature, key and names of a certificate request are checked.",
         REQUESTS
     ),
     open!(
@@ -94,13 +94,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         194,
         "may",
-        "The old certificate's uid may be checked against the known previous one.",
+        "The old certificate's UID may be checked against the agent's previous UID.",
         REQUESTS
     ),
     open!(
         195,
         "may",
-        "Messages may be checked against the uid of the client certificate.",
+        "Messages may be checked against the UID of the client certificate.",
         REQUESTS
     ),
     open!(
@@ -118,13 +118,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         198,
         "SHOULD",
-        "They are sent again when the destination changes.",
+        "Telemetry settings are sent again when the destination changes.",
         TELEMETRY
     ),
     open!(
         199,
         "SHOULD NOT",
-        "They are not sent again while unchanged.",
+        "Telemetry settings are not sent again while unchanged.",
         TELEMETRY
     ),
     open!(
@@ -137,19 +137,19 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         202,
         "derived",
-        "They are not sent again after a restart of the server.",
+        "Telemetry settings are not sent again after a restart of the server.",
         TELEMETRY
     ),
     open!(
         203,
         "derived",
-        "Switching a signal off is an explicit act.",
+        "A signal is only switched off explicitly.",
         TELEMETRY
     ),
     open!(
         204,
         "SHOULD",
-        "Telemetry carries the attributes by which agents are known.",
+        "Telemetry carries the attributes that identify the agent.",
         TELEMETRY
     ),
 ];

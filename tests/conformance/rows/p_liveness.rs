@@ -12,7 +12,7 @@ use crate::server::{self, Server};
 use crate::support;
 use crate::ws::{PING, PONG};
 
-const OFFERS: &str = "comes with connection settings offers (a later step)";
+const OFFERS: &str = "requires connection settings offers (a later step)";
 
 pub(crate) const ROWS: &[Row] = &[
     row!(
@@ -38,7 +38,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         210,
         "should not",
-        "The client's own interval is not assumed: the window is 90 s by default.",
+        "The server assumes no particular heartbeat interval: it tolerates 90 s of silence by default.",
         c_210_generous_window
     ),
     row!(
@@ -69,7 +69,7 @@ pub(crate) const ROWS: &[Row] = &[
         215,
         "derived",
         "Simultaneous heartbeats of many agents are served.",
-        c_215_heartbeats_in_phase
+        c_215_simultaneous_heartbeats
     ),
 ];
 
@@ -79,16 +79,16 @@ fn c_205_silence_without_heartbeats() {
     // six pings span three heartbeat windows, in which the agent sends nothing but pongs
     for _ in 0..6 {
         let ws = agent.ws();
-        let frame = ws.frame().expect("a ping");
+        let frame = ws.frame().expect("a ping should arrive");
         assert_eq!(frame.opcode, PING);
         ws.send(PONG, &frame.payload);
     }
-    let view = server.agent("the agent", agent.uid, |_| true);
+    let view = server.wait_for_agent("the agent", agent.uid, |_| true);
     assert_eq!(view["state"], "connected", "{view}");
 }
 
 fn c_210_generous_window() {
-    let directory = tempfile::TempDir::new().expect("a directory");
+    let directory = tempfile::TempDir::new().expect("a temporary directory should be created");
     let output = support::ampora(directory.path())
         .args(["check", "config"])
         .output()
@@ -124,8 +124,8 @@ fn c_213_half_open_connection() {
     let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // the client reads but answers no pings: TCP works, but the agent does not
-    until_true("the end", || agent.ws().frame().is_none());
-    server.agent("its transport is gone", agent.uid, |agent| {
+    until_true("the connection is closed", || agent.ws().frame().is_none());
+    server.wait_for_agent("the disconnect", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
 }
@@ -134,21 +134,26 @@ fn c_214_agent_that_stops_polling() {
     let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::Http);
     // if the machine pauses for a whole window, the check may be too late
-    let is_seen = (0..3).any(|_| {
+    let was_stale = (0..3).any(|_| {
         agent.send_heartbeat();
-        server.agent("heard", agent.uid, |agent| agent["state"] == "connected");
-        let silent = server.agent("silence", agent.uid, |agent| agent["state"] != "connected");
+        server.wait_for_agent("the heartbeat", agent.uid, |agent| {
+            agent["state"] == "connected"
+        });
+        let silent =
+            server.wait_for_agent("silence", agent.uid, |agent| agent["state"] != "connected");
         silent["state"] == "stale"
     });
-    assert!(is_seen, "the agent was never stale");
-    server.agent("disconnected", agent.uid, |agent| {
+    assert!(was_stale, "the agent was never stale");
+    server.wait_for_agent("disconnected", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
     assert_eq!(agent.send_heartbeat().error_response, None);
-    server.agent("back", agent.uid, |agent| agent["state"] == "connected");
+    server.wait_for_agent("the reconnect", agent.uid, |agent| {
+        agent["state"] == "connected"
+    });
 }
 
-fn c_215_heartbeats_in_phase() {
+fn c_215_simultaneous_heartbeats() {
     const AGENTS: usize = 300;
     let server = Server::start(&[]);
     let mut agents: Vec<_> = (0..AGENTS)

@@ -8,7 +8,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         216,
         "MUST",
-        "Packages go only to agents that accept them.",
+        "Packages are offered only to agents that accept them.",
         PACKAGES
     ),
     open!(
@@ -21,7 +21,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         219,
         "must",
-        "That hash covers what is managed remotely and nothing else.",
+        "The hash of all packages covers only the remotely managed packages.",
         PACKAGES
     ),
     open!(
@@ -39,19 +39,19 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         222,
         "SHOULD",
-        "A reported hash that differs is answered with the packages.",
+        "The packages are offered if the reported hash differs from their hash.",
         PACKAGES
     ),
     open!(
         223,
         "derived",
-        "An equal hash does not mean installed.",
+        "An equal hash does not mean that the packages are installed.",
         PACKAGES
     ),
     open!(
         224,
         "derived",
-        "A failed installation is tried again only by a new message.",
+        "A failed installation is retried only after a new offer.",
         PACKAGES
     ),
     open!(
@@ -75,13 +75,13 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         228,
         "derived",
-        "All statuses are shown, unknown numbers tolerated.",
+        "All statuses are shown, and unknown enum values are tolerated.",
         PACKAGES
     ),
     open!(
         229,
         "derived",
-        "The error that belongs to no package is shown.",
+        "An error that does not belong to a package is shown.",
         PACKAGES
     ),
     open!(
@@ -93,7 +93,7 @@ pub(crate) const ROWS: &[Row] = &[
     open!(
         231,
         "must",
-        "A download answers a plain GET with 200 and a length.",
+        "A plain GET of a download URL is answered with 200 and a content length.",
         PACKAGES
     ),
     open!(232, "SHOULD", "Downloads support ranges.", PACKAGES),

@@ -1,4 +1,4 @@
-//! R. The restart command: only for agents that accept it, without other parts, and at most once.
+//! R. The restart command is sent only to agents that accept it, in a message of its own, and at most once.
 
 use serde_json::Value;
 
@@ -12,14 +12,14 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         239,
         "MUST",
-        "A restart goes only to agents that accept it.",
-        c_239_only_who_accepts
+        "A restart is sent only to agents that accept it.",
+        c_239_restart_requires_the_capability
     ),
     row!(
         240,
         "must",
         "A message with a command has no other parts.",
-        c_240_command_stands_alone
+        c_240_command_has_no_other_parts
     ),
     row!(
         241,
@@ -43,7 +43,7 @@ pub(crate) const ROWS: &[Row] = &[
         244,
         "MUST",
         "A command is never sent to an agent that has withdrawn the capability.",
-        c_244_capability_given_up
+        c_244_withdrawn_capability
     ),
 ];
 
@@ -51,7 +51,10 @@ pub(crate) const ROWS: &[Row] = &[
 fn restart(server: &Server, agent: &Agent<'_>) -> String {
     let (status, dispatch) = server.dispatch("restart", agent.uid);
     assert_eq!(status, 202, "{dispatch}");
-    format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"))
+    format!(
+        "/dispatches/{}",
+        dispatch["id"].as_str().expect("the ID should be a string")
+    )
 }
 
 fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
@@ -63,11 +66,11 @@ fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
 }
 
 fn expect_restart(agent: &mut Agent<'_>) {
-    let message = agent.next_that("the command", |message| message.command.is_some());
+    let message = agent.next_matching("the command", |message| message.command.is_some());
     assert_eq!(message.command.expect("a command").r#type, 0, "restart");
 }
 
-fn c_239_only_who_accepts() {
+fn c_239_restart_requires_the_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
@@ -88,7 +91,7 @@ fn c_239_only_who_accepts() {
     }
 }
 
-fn c_240_command_stands_alone() {
+fn c_240_command_has_no_other_parts() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -124,7 +127,7 @@ fn c_241_command_before_offer() {
 
 fn c_242_at_most_once() {
     let server = Server::start(&[]);
-    let mut known = Vec::new();
+    let mut saved_agents = Vec::new();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
@@ -143,10 +146,10 @@ fn c_242_at_most_once() {
         // another restart, and the server is killed immediately after sending it
         restart(&server, &agent);
         expect_restart(&mut agent);
-        known.push((via, agent.uid, agent.sequence, agent.label.clone()));
+        saved_agents.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
     let server = server.kill_and_restart();
-    for (via, uid, sequence, label) in known {
+    for (via, uid, sequence, label) in saved_agents {
         let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
         let mut later = agent.send_heartbeats(2);
@@ -169,8 +172,8 @@ fn c_243_result_is_observed() {
         agent.send_part(|message| message.health = Some(messages::health(false, "StatusStarting")));
         wait_for_delivery(&server, &path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
-        let ended = wait_for_delivery(&server, &path, "succeeded");
-        assert!(ended["finished_at"].is_string(), "{via:?}: {ended}");
+        let delivery = wait_for_delivery(&server, &path, "succeeded");
+        assert!(delivery["finished_at"].is_string(), "{via:?}: {delivery}");
 
         let path = restart(&server, &agent);
         expect_restart(&mut agent);
@@ -182,12 +185,12 @@ fn c_243_result_is_observed() {
     }
 }
 
-fn c_244_capability_given_up() {
+fn c_244_withdrawn_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        server.agent("goodbye", agent.uid, |agent| {
+        server.wait_for_agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
         let path = restart(&server, &agent);

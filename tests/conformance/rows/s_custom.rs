@@ -21,13 +21,13 @@ pub(crate) const ROWS: &[Row] = &[
         246,
         "must",
         "An agent that has never sent custom capabilities supports none.",
-        c_246_silent_agents_have_none
+        c_246_no_capabilities_unless_announced
     ),
     row!(
         247,
         "should",
-        "A new list replaces the old one, an empty one clears it.",
-        c_247_lists_replace
+        "A new list replaces the old one, and an empty list clears it.",
+        c_247_new_list_replaces_the_old_one
     ),
     row!(
         248,
@@ -39,7 +39,7 @@ pub(crate) const ROWS: &[Row] = &[
         249,
         "should",
         "A custom message is sent only if the agent has its capability.",
-        c_249_only_what_is_understood
+        c_249_message_requires_the_capability
     ),
     row!(
         250,
@@ -69,7 +69,7 @@ pub(crate) const ROWS: &[Row] = &[
         254,
         "derived",
         "A lost custom message is not repeated automatically.",
-        c_254_lost_is_lost
+        c_254_lost_message_is_not_repeated
     ),
 ];
 
@@ -82,9 +82,11 @@ fn announce(agent: &mut Agent<'_>, names: &[&str]) {
             capabilities: names.iter().map(|name| (*name).to_owned()).collect(),
         });
     });
-    agent.server.agent("its capabilities", agent.uid, |agent| {
-        agent["custom_capabilities"] == serde_json::json!(names)
-    });
+    agent
+        .server
+        .wait_for_agent("its capabilities", agent.uid, |agent| {
+            agent["custom_capabilities"] == serde_json::json!(names)
+        });
 }
 
 /// Connects an agent that supports [`CAPABILITY`].
@@ -95,14 +97,14 @@ fn capable_agent(server: &Server, via: Via) -> Agent<'_> {
 }
 
 /// Disconnects the agent and waits until the server reports it.
-fn leave(agent: &mut Agent<'_>) {
+fn disconnect(agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
-    agent.server.agent("goodbye", agent.uid, |agent| {
+    agent.server.wait_for_agent("goodbye", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
 }
 
-/// Requests a custom message. Returns the status and the response.
+/// Asks the server to send a custom message to the agent. Returns the status and the response.
 fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
     let body = serde_json::json!({
         "action": {"custom_message": {
@@ -118,11 +120,14 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
 fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
     let (status, dispatch) = send(agent, CAPABILITY, data);
     assert_eq!(status, 202, "{dispatch}");
-    format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"))
+    format!(
+        "/dispatches/{}",
+        dispatch["id"].as_str().expect("the ID should be a string")
+    )
 }
 
 fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
-    let message = agent.next_that("a custom message", |m| m.custom_message.is_some());
+    let message = agent.next_matching("a custom message", |m| m.custom_message.is_some());
     message.custom_message.expect("a custom message")
 }
 
@@ -145,7 +150,7 @@ fn c_245_no_custom_capabilities() {
     }
 }
 
-fn c_246_silent_agents_have_none() {
+fn c_246_no_capabilities_unless_announced() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -163,7 +168,7 @@ fn c_246_silent_agents_have_none() {
     }
 }
 
-fn c_247_lists_replace() {
+fn c_247_new_list_replaces_the_old_one() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -191,11 +196,11 @@ fn c_248_whole_names() {
 }
 
 /// The agent withdraws the capability while a message for it is queued.
-fn c_249_only_what_is_understood() {
+fn c_249_message_requires_the_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = capable_agent(&server, via);
-        leave(&mut agent);
+        disconnect(&mut agent);
         let path = queue_message(&agent, b"too late");
         agent.reconnect();
         let mut received = vec![agent.send_part(|message| {
@@ -214,7 +219,7 @@ fn c_249_only_what_is_understood() {
     }
 }
 
-/// The record contains only some of many capabilities, but the session knows all of them.
+/// Checks that all 200 capabilities of an agent can be used, although its stored record contains only some of them.
 fn check_many_capabilities(agent: &mut Agent<'_>) {
     let names: Vec<String> = (0..200).map(|n| format!("org.example.cap.{n}")).collect();
     agent.send_part(|message| {
@@ -222,16 +227,21 @@ fn check_many_capabilities(agent: &mut Agent<'_>) {
             capabilities: names.clone(),
         });
     });
-    agent.server.agent("its capabilities", agent.uid, |agent| {
-        agent["custom_capabilities_truncated"] == true
-    });
+    agent
+        .server
+        .wait_for_agent("its capabilities", agent.uid, |agent| {
+            agent["custom_capabilities_truncated"] == true
+        });
     for name in [&names[0], &names[4], &names[199]] {
         assert_eq!(send(agent, name, b"").0, 202, "{name}");
         assert_eq!(next_custom_message(agent).capability, *name);
     }
     let (status, dispatch) = send(agent, "org.example.cap.200", b"");
     assert_eq!(status, 202, "{dispatch}");
-    let path = format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"));
+    let path = format!(
+        "/dispatches/{}",
+        dispatch["id"].as_str().expect("the ID should be a string")
+    );
     agent.send_heartbeats(1);
     wait_for_delivery(agent, &path, "failed");
 }
@@ -253,13 +263,13 @@ fn c_251_in_order_and_once() {
     }
 }
 
-/// More messages than the queue of a session can hold, for a disconnected agent. All must be delivered, one at a
-/// time.
+/// Sends a disconnected agent more messages than the queue of a session can hold. All of them must be delivered, one
+/// at a time.
 fn c_252_bounded_queue() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = capable_agent(&server, via);
-        leave(&mut agent);
+        disconnect(&mut agent);
         let paths: Vec<_> = (0..20_u8).map(|n| queue_message(&agent, &[n])).collect();
         agent.reconnect();
         // over HTTP, the first response contains the first message
@@ -287,7 +297,7 @@ fn c_253_opaque_data() {
     }
 }
 
-fn c_254_lost_is_lost() {
+fn c_254_lost_message_is_not_repeated() {
     let server = Server::start(&[]);
     let mut agent = capable_agent(&server, Via::WebSocket);
     queue_message(&agent, b"once");
@@ -324,7 +334,7 @@ fn c_250_unknown_custom_message() {
         });
         assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
         assert_eq!(reply.error_response, None);
-        server.agent("health", agent.uid, |agent| {
+        server.wait_for_agent("health", agent.uid, |agent| {
             agent["health"]["status"] == "beside a custom message"
         });
     }

@@ -1,4 +1,4 @@
-//! T. Components: identified by a hash, and requested if the hash is unknown.
+//! T. Available components: a hash identifies an agent's list, and the server requests the list if the hash is unknown.
 
 use ampora_proto::wire::{AgentToServer, AvailableComponents, ComponentDetails, ServerToAgent};
 use prost::Message;
@@ -18,8 +18,8 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         256,
         "MUST",
-        "An agent without the capability is never asked.",
-        c_256_only_who_reports
+        "An agent without the capability is never asked for its components.",
+        c_256_request_requires_the_capability
     ),
     row!(
         257,
@@ -37,7 +37,7 @@ pub(crate) const ROWS: &[Row] = &[
         259,
         "derived",
         "A hash without a list does not remove the known list.",
-        c_259_hash_alone
+        c_259_hash_without_list
     ),
     row!(
         260,
@@ -53,7 +53,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-fn list(hash: &[u8], names: &[&str]) -> AvailableComponents {
+fn component_list(hash: &[u8], names: &[&str]) -> AvailableComponents {
     let leaf = ComponentDetails {
         metadata: vec![messages::text("code.namespace", "example.org/collector")],
         ..ComponentDetails::default()
@@ -67,14 +67,14 @@ fn list(hash: &[u8], names: &[&str]) -> AvailableComponents {
     }
 }
 
-/// Connects an agent that reports components and has reported everything else.
+/// Connects an agent that can report components and has already reported the rest of its state.
 fn reporting_agent(server: &server::Server, via: crate::agent::Via) -> Agent<'_> {
     let mut agent = Agent::introduced(server, via);
     agent.capabilities |= 0x4000;
     agent
 }
 
-fn send_part(agent: &mut Agent<'_>, components: AvailableComponents) -> ServerToAgent {
+fn send_components(agent: &mut Agent<'_>, components: AvailableComponents) -> ServerToAgent {
     agent.send_part(|message: &mut AgentToServer| message.available_components = Some(components))
 }
 
@@ -82,11 +82,14 @@ fn c_255_unknown_hash_is_asked_for() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
-        let reply = send_part(&mut agent, list(&[1; 32], &[]));
+        let reply = send_components(&mut agent, component_list(&[1; 32], &[]));
         assert!(messages::requests_components(&reply), "{via:?}: {reply:?}");
-        let reply = send_part(&mut agent, list(&[1; 32], &["receivers", "exporters"]));
+        let reply = send_components(
+            &mut agent,
+            component_list(&[1; 32], &["receivers", "exporters"]),
+        );
         assert!(!messages::requests_components(&reply));
-        let resource = server.agent_resource("the list", agent.uid, "/components", |resource| {
+        let resource = server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             resource["components"]["receivers"].is_object()
         });
         assert_eq!(resource["hash"], hex::encode([1; 32]));
@@ -99,11 +102,11 @@ fn c_255_unknown_hash_is_asked_for() {
     }
 }
 
-fn c_256_only_who_reports() {
+fn c_256_request_requires_the_capability() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let reply = send_part(&mut agent, list(&[2; 32], &[]));
+        let reply = send_components(&mut agent, component_list(&[2; 32], &[]));
         assert!(!messages::requests_components(&reply), "{via:?}");
         assert!(
             agent
@@ -118,22 +121,31 @@ fn c_257_known_hash() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
-        send_part(&mut agent, list(&[3; 32], &["receivers"]));
-        server.agent_resource("the list", agent.uid, "/components", |resource| {
+        send_components(&mut agent, component_list(&[3; 32], &["receivers"]));
+        server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             resource["components"]["receivers"].is_object()
         });
         assert!(
-            !messages::requests_components(&send_part(&mut agent, list(&[3; 32], &[]))),
+            !messages::requests_components(&send_components(
+                &mut agent,
+                component_list(&[3; 32], &[])
+            )),
             "{via:?}"
         );
         agent.reconnect();
         assert!(
-            !messages::requests_components(&send_part(&mut agent, list(&[3; 32], &[]))),
+            !messages::requests_components(&send_components(
+                &mut agent,
+                component_list(&[3; 32], &[])
+            )),
             "{via:?}: reconnected"
         );
         assert!(
-            messages::requests_components(&send_part(&mut agent, list(&[4; 32], &[]))),
-            "{via:?}: news"
+            messages::requests_components(&send_components(
+                &mut agent,
+                component_list(&[4; 32], &[])
+            )),
+            "{via:?}: a new hash"
         );
     }
 }
@@ -143,35 +155,35 @@ fn c_258_opaque_hash() {
     for via in BOTH {
         for hash in [&b"0123456789abcdef"[..], &[0xFF], &[7; 64]] {
             let mut agent = reporting_agent(&server, via);
-            assert!(messages::requests_components(&send_part(
+            assert!(messages::requests_components(&send_components(
                 &mut agent,
-                list(hash, &[])
+                component_list(hash, &[])
             )));
-            send_part(&mut agent, list(hash, &["extensions"]));
-            server.agent_resource("the hash", agent.uid, "/components", |resource| {
+            send_components(&mut agent, component_list(hash, &["extensions"]));
+            server.wait_for_resource("the hash", agent.uid, "/components", |resource| {
                 resource["hash"] == hex::encode(hash)
             });
         }
     }
 }
 
-fn c_259_hash_alone() {
+fn c_259_hash_without_list() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
-        send_part(&mut agent, list(&[5; 32], &["receivers"]));
-        send_part(&mut agent, list(&[5; 32], &[]));
-        let resource = server.agent_resource("the list", agent.uid, "/components", |_| true);
+        send_components(&mut agent, component_list(&[5; 32], &["receivers"]));
+        send_components(&mut agent, component_list(&[5; 32], &[]));
+        let resource = server.wait_for_resource("the list", agent.uid, "/components", |_| true);
         assert!(
             resource["components"]["receivers"].is_object(),
             "{via:?}: {resource}"
         );
-        assert!(messages::requests_components(&send_part(
+        assert!(messages::requests_components(&send_components(
             &mut agent,
-            list(&[6; 32], &[])
+            component_list(&[6; 32], &[])
         )));
-        send_part(&mut agent, list(&[6; 32], &["connectors"]));
-        server.agent_resource("the other list", agent.uid, "/components", |resource| {
+        send_components(&mut agent, component_list(&[6; 32], &["connectors"]));
+        server.wait_for_resource("the other list", agent.uid, "/components", |resource| {
             resource["components"]["connectors"].is_object()
                 && resource["components"]["receivers"].is_null()
         });
@@ -195,8 +207,8 @@ fn c_261_nested_components() {
     };
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
-        assert_eq!(send_part(&mut agent, nested(30)).error_response, None);
-        server.agent_resource("the list", agent.uid, "/components", |resource| {
+        assert_eq!(send_components(&mut agent, nested(30)).error_response, None);
+        server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             resource["components"]["c"]["components"]["c"].is_object()
         });
         let mut message = agent.message();
@@ -215,19 +227,19 @@ fn c_260_full_state_with_the_list() {
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
         agent.sequence += 1;
-        let reply = send_part(&mut agent, list(&[6; 32], &[]));
+        let reply = send_components(&mut agent, component_list(&[6; 32], &[]));
         // the full state contains the list, so it is not requested separately
         assert!(messages::requests_full_state(&reply) && !messages::requests_components(&reply));
         let before = server.metric("ampora_opamp_full_state_bytes_total");
         let mut full = agent.full();
-        full.available_components = Some(list(&[6; 32], &names));
+        full.available_components = Some(component_list(&[6; 32], &names));
         let size = full.encoded_len();
         assert!(size > 200_000, "{size} bytes");
         let reply = agent.request(&full);
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         let measured = server.metric("ampora_opamp_full_state_bytes_total") - before;
         assert_eq!(measured, size as f64, "the size is counted");
-        server.agent_resource("the list", agent.uid, "/components", |resource| {
+        server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             let resource = resource["components"].as_object();
             resource.is_some_and(|components| components.len() == COMPONENTS)
         });

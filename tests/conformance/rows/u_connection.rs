@@ -19,13 +19,13 @@ pub(crate) const ROWS: &[Row] = &[
         263,
         "SHOULD",
         "An agent that sends a disconnect message is disconnected immediately and keeps its record.",
-        c_263_goodbye
+        c_263_disconnect_message
     ),
     row!(
         264,
         "derived",
         "Other parts of a disconnect message are processed.",
-        c_264_last_words
+        c_264_parts_of_a_disconnect_message
     ),
     row!(
         265,
@@ -43,7 +43,7 @@ pub(crate) const ROWS: &[Row] = &[
         267,
         "derived",
         "A message after a disconnect message connects the agent again.",
-        c_267_back_after_goodbye
+        c_267_message_after_disconnect
     ),
     row!(
         272,
@@ -60,14 +60,14 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         278,
         "derived",
-        "Each of them has its own sequence numbers.",
-        c_278_numbers_on_a_shared_socket
+        "Each agent on a shared WebSocket has its own sequence numbers.",
+        c_278_sequence_numbers_on_a_shared_socket
     ),
     row!(
         279,
         "derived",
         "The disconnect message of one agent affects neither the others nor the connection.",
-        c_279_goodbye_on_a_shared_socket
+        c_279_disconnect_on_a_shared_socket
     ),
     row!(
         280,
@@ -78,10 +78,10 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 fn wait_for_state(server: &server::Server, uid: uuid::Uuid, state: &str) {
-    server.agent(state, uid, |agent| agent["state"] == state);
+    server.wait_for_agent(state, uid, |agent| agent["state"] == state);
 }
 
-/// Reports the full state of an agent over a connection that other agents may share. Its label is `conf`.
+/// Reports the full state of an agent over a connection that other agents may share. `label` is the value of `conf`.
 fn introduce(ws: &mut Ws, uid: uuid::Uuid, label: &str) {
     let mut message = messages::bare(uid, 0);
     message.capabilities = 0x1003;
@@ -102,7 +102,7 @@ fn c_262_first_report_is_answered() {
     }
 }
 
-fn c_263_goodbye() {
+fn c_263_disconnect_message() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -110,14 +110,14 @@ fn c_263_goodbye() {
         assert_eq!(reply.error_response, None);
         // the connection is still open, so only the disconnect message can end the session
         wait_for_state(&server, agent.uid, "disconnected");
-        let view = server.agent("no node owns the session", agent.uid, |agent| {
+        let view = server.wait_for_agent("no node owns the session", agent.uid, |agent| {
             agent["owner_node"].is_null()
         });
         assert_eq!(view["labels"]["conf"], agent.label.as_str());
     }
 }
 
-fn c_264_last_words() {
+fn c_264_parts_of_a_disconnect_message() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -125,7 +125,7 @@ fn c_264_last_words() {
             message.health = Some(messages::health(false, "Supervisor is shutdown"));
             messages::goodbye(message);
         });
-        server.agent("the last words", agent.uid, |agent| {
+        server.wait_for_agent("the final report", agent.uid, |agent| {
             agent["state"] == "disconnected"
                 && agent["health"]["status"] == "Supervisor is shutdown"
         });
@@ -168,7 +168,7 @@ fn c_266_late_end_of_old_connection() {
     assert_eq!(second.send_heartbeat().flags, 0);
 }
 
-fn c_267_back_after_goodbye() {
+fn c_267_message_after_disconnect() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -219,34 +219,45 @@ fn c_277_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
     let label = messages::name();
-    let own = messages::name();
+    let special_label = messages::name();
     let uids: Vec<_> = (0..100).map(|_| messages::uid()).collect();
-    for (at, uid) in uids.iter().enumerate() {
-        introduce(&mut ws, *uid, if at == 42 { &own } else { &label });
+    for (index, uid) in uids.iter().enumerate() {
+        introduce(
+            &mut ws,
+            *uid,
+            if index == 42 { &special_label } else { &label },
+        );
     }
     wait_for_state(&server, uids[99], "connected");
-    let all = server.assign_yaml(&label, "all: 1\n");
-    let one = server.assign_yaml(&own, "one: 1\n");
+    let common_hash = server.assign_yaml(&label, "all: 1\n");
+    let special_hash = server.assign_yaml(&special_label, "one: 1\n");
     let mut offered = std::collections::BTreeMap::new();
     while offered.len() < uids.len() {
         let message = ws.message();
-        let uid = uuid::Uuid::from_slice(&message.instance_uid).expect("a uid");
-        let hash = message.remote_config.expect("an offer").config_hash;
+        let uid = uuid::Uuid::from_slice(&message.instance_uid).expect("a UID should be present");
+        let hash = message
+            .remote_config
+            .expect("an offer should be present")
+            .config_hash;
         assert!(
             offered.insert(uid, hash).is_none(),
             "one offer for each agent"
         );
     }
-    for (at, uid) in uids.iter().enumerate() {
-        let expected = if at == 42 { &one } else { &all };
+    for (index, uid) in uids.iter().enumerate() {
+        let expected = if index == 42 {
+            &special_hash
+        } else {
+            &common_hash
+        };
         assert_eq!(
             offered[uid], expected,
-            "agent {at} gets its own configuration"
+            "agent {index} gets its own configuration"
         );
     }
 }
 
-fn c_278_numbers_on_a_shared_socket() {
+fn c_278_sequence_numbers_on_a_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
     let uids = [messages::uid(), messages::uid(), messages::uid()];
@@ -264,14 +275,14 @@ fn c_278_numbers_on_a_shared_socket() {
             assert!(!request(uid, number));
         }
     }
-    assert!(request(uids[1], 20), "a gap in the numbers of one agent");
+    assert!(request(uids[1], 20), "this agent has a gap");
     assert!(
         !request(uids[0], 11) && !request(uids[2], 11),
-        "is no gap in the numbers of the others"
+        "the other agents have no gap"
     );
 }
 
-fn c_279_goodbye_on_a_shared_socket() {
+fn c_279_disconnect_on_a_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
     let uids = [messages::uid(), messages::uid(), messages::uid()];
@@ -302,7 +313,7 @@ fn c_280_moving_between_transports() {
             (None, None)
         );
         let name = if to == Via::Http { "http" } else { "websocket" };
-        server.agent("the transport", second.uid, |agent| {
+        server.wait_for_agent("the transport", second.uid, |agent| {
             agent["transport"] == name && agent["state"] == "connected"
         });
         let hash = server.assign_yaml(&second.label, "a: 1\n");

@@ -20,7 +20,7 @@ pub(crate) const ROWS: &[Row] = &[
         274,
         "SHOULD",
         "The second agent gets another UID. An agent that reconnects keeps its UID.",
-        c_274_newcomer_gets_a_uid
+        c_274_second_agent_gets_a_new_uid
     ),
     open!(
         275,
@@ -31,12 +31,12 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         276,
         "derived",
-        "Duplicates are also detected over plain HTTP (on one node here; across nodes with step 4).",
+        "Duplicates are also detected over plain HTTP (this test covers a single node).",
         c_276_duplicates_over_http
     ),
 ];
 
-/// Reports the full state of an agent on this host.
+/// Reports the full state of an agent, with `host` as its host name.
 fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
     let mut message = agent.full();
     message.agent_description = Some(messages::description(&[
@@ -50,11 +50,11 @@ fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
 
 fn assigned_uid(reply: &ServerToAgent) -> Option<Uuid> {
     let identification = reply.agent_identification.as_ref()?;
-    Some(Uuid::from_slice(&identification.new_instance_uid).expect("16 bytes"))
+    Some(Uuid::from_slice(&identification.new_instance_uid).expect("the UID should have 16 bytes"))
 }
 
-/// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether it was
-/// the first agent, and the new UID.
+/// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether
+/// `first` received it, and the new UID.
 fn alternate_until_reassigned(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
     report(first, "first");
     first.wait_for_session();
@@ -81,11 +81,11 @@ fn c_273_duplicates_are_found() {
         lines.any(|line| line.contains("two live agents") && line.contains(&uid))
     });
     for via in BOTH {
-        five_clones_are_told_apart(&server, via);
+        assert_five_clones_get_distinct_uids(&server, via);
     }
 }
 
-fn five_clones_are_told_apart(server: &server::Server, via: Via) {
+fn assert_five_clones_get_distinct_uids(server: &server::Server, via: Via) {
     let first = Agent::new(server, via);
     let (shared, label) = (first.uid, first.label.clone());
     let others = (1..5).map(|_| Agent::with_uid(server, via, shared, label.clone()));
@@ -108,19 +108,19 @@ fn five_clones_are_told_apart(server: &server::Server, via: Via) {
     assert_eq!(clones[0].0.uid, shared, "{via:?}");
     for (clone, host) in &mut clones {
         report(clone, host);
-        server.agent("the clone", clone.uid, |agent| agent["name"] == **host);
+        server.wait_for_agent("the clone", clone.uid, |agent| agent["name"] == **host);
         until_true("a warning that names the clone", || {
             clone.uid == shared || server.log().contains(&**host)
         });
     }
 }
 
-fn c_274_newcomer_gets_a_uid() {
+fn c_274_second_agent_gets_a_new_uid() {
     let server = server::shared();
     let mut first = Agent::new(&server, Via::WebSocket);
     let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
-    let (first_lost, uid) = alternate_until_reassigned(&mut first, &mut second);
-    assert!(!first_lost, "the first agent keeps the UID");
+    let (first_was_reassigned, uid) = alternate_until_reassigned(&mut first, &mut second);
+    assert!(!first_was_reassigned, "the first agent keeps the UID");
     assert_eq!(uid.get_version_num(), 7);
     second.uid = uid;
     report(&mut second, "second");
@@ -128,10 +128,10 @@ fn c_274_newcomer_gets_a_uid() {
         assert_eq!(assigned_uid(&report(&mut first, "first")), None);
         assert_eq!(assigned_uid(&report(&mut second, "second")), None);
     }
-    server.agent("the first", first.uid, |agent| {
+    server.wait_for_agent("the first", first.uid, |agent| {
         agent["name"] == "first" && agent["state"] == "connected"
     });
-    server.agent("the second", uid, |agent| {
+    server.wait_for_agent("the second", uid, |agent| {
         agent["name"] == "second" && agent["state"] == "connected"
     });
     for via in BOTH {
@@ -152,25 +152,33 @@ fn c_274_newcomer_gets_a_uid() {
 
 fn c_276_duplicates_over_http() {
     let server = server::shared();
-    for (one, other) in [
+    for (first_via, second_via) in [
         (Via::Http, Via::Http),
         (Via::WebSocket, Via::Http),
         (Via::Http, Via::WebSocket),
     ] {
-        let mut first = Agent::new(&server, one);
-        let mut second = Agent::with_uid(&server, other, first.uid, first.label.clone());
-        let (first_lost, uid) = alternate_until_reassigned(&mut first, &mut second);
+        let mut first = Agent::new(&server, first_via);
+        let mut second = Agent::with_uid(&server, second_via, first.uid, first.label.clone());
+        let (first_was_reassigned, uid) = alternate_until_reassigned(&mut first, &mut second);
         assert!(
-            !first_lost,
-            "{one:?}, {other:?}: the first agent keeps the UID"
+            !first_was_reassigned,
+            "{first_via:?}, {second_via:?}: the first agent keeps the UID"
         );
         second.uid = uid;
         report(&mut second, "second");
         report(&mut first, "first");
         // neither agent is asked for its full state at every poll
         for _ in 0..5 {
-            assert_eq!(first.send_heartbeat().flags, 0, "{one:?}, {other:?}");
-            assert_eq!(second.send_heartbeat().flags, 0, "{one:?}, {other:?}");
+            assert_eq!(
+                first.send_heartbeat().flags,
+                0,
+                "{first_via:?}, {second_via:?}"
+            );
+            assert_eq!(
+                second.send_heartbeat().flags,
+                0,
+                "{first_via:?}, {second_via:?}"
+            );
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         268,
         "MUST",
-        "The server closes a WebSocket by a Close frame with a code.",
+        "The server closes a WebSocket with a Close frame that contains a code.",
         c_268_close_frame
     ),
     row!(
@@ -56,9 +56,9 @@ fn c_268_close_frame() {
     assert_eq!(too_large.end(), End::Close(1009));
     server.terminate();
     assert_eq!(going_away.end(), End::Close(1001));
-    // in the closing handshake, TCP ends after the answer
+    // the server closes the TCP connection once the client has answered the Close frame
     going_away.ws().send(CLOSE, &1001_u16.to_be_bytes());
-    assert_eq!(going_away.end(), End::Cut);
+    assert_eq!(going_away.end(), End::Dropped);
     assert!(server.wait_for_exit().success());
 }
 
@@ -81,7 +81,7 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
     let since = Stopwatch::now();
     agent.ws().send(CLOSE, payload);
     let End::Close(code) = agent.end() else {
-        panic!("a Close frame")
+        panic!("expected a Close frame")
     };
     let expected = if payload.is_empty() {
         1000..=1005
@@ -90,7 +90,7 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
         sent..=sent
     };
     assert!(expected.contains(&code), "{code}");
-    assert_eq!(agent.end(), End::Cut, "and the connection ends");
+    assert_eq!(agent.end(), End::Dropped, "the TCP connection ends");
     since.elapsed()
 }
 
@@ -113,13 +113,13 @@ fn c_270_orderly_stop() {
         ws.try_send(0x80 | CLOSE, &1001_u16.to_be_bytes());
     }
     assert!(server.wait_for_exit().success(), "exit code 0");
-    // the server would wait for connections that do not end: four fifths of the shutdown time
+    // if a connection had stayed open, the server would have waited 24 s, four fifths of `node.drain_seconds`
     assert!(since.elapsed().as_secs() < 20, "{:?}", since.elapsed());
 }
 
 fn c_271_refused_before_the_upgrade() {
     let server = Server::start(&["opamp.max_connections=2"]);
-    let mut held = [(); 2].map(|()| Agent::introduced(&server, Via::WebSocket));
+    let mut connected = [(); 2].map(|()| Agent::introduced(&server, Via::WebSocket));
     for _ in 0..20 {
         let mut http = Http::connect(server.opamp);
         http.request("GET", Server::PATH, &UPGRADE, b"");
@@ -128,15 +128,15 @@ fn c_271_refused_before_the_upgrade() {
         let wait = refused.header("retry-after").expect("a Retry-After header");
         assert!(wait.parse::<u32>().expect("whole seconds") >= 1, "{wait}");
     }
-    for agent in &mut held {
+    for agent in &mut connected {
         assert_eq!(
             agent.send_heartbeat().error_response,
             None,
             "connected agents stay connected"
         );
     }
-    drop(held);
-    crate::deadline::until_true("room again", || {
+    drop(connected);
+    crate::deadline::until_true("a connection slot is free", || {
         Ws::try_open(server.opamp, Server::PATH, &[]).is_ok()
     });
 }

@@ -24,16 +24,26 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         283,
         "MUST",
-        "Failed authentication is answered 401.",
+        "Failed authentication is answered with 401.",
         c_283_status_401
     ),
-    row!(284, "derived", "A 401 names the scheme.", c_284_challenge),
-    row!(285, "derived", "Every poll is authenticated.", c_285_polls),
+    row!(
+        284,
+        "derived",
+        "A 401 response names the authentication scheme.",
+        c_284_challenge
+    ),
+    row!(
+        285,
+        "derived",
+        "Every poll is authenticated.",
+        c_285_every_poll_is_authenticated
+    ),
     row!(
         286,
         "derived",
         "A WebSocket is closed when its credentials become invalid.",
-        c_286_live_socket
+        c_286_revocation_closes_the_websocket
     ),
     row!(
         287,
@@ -45,7 +55,7 @@ pub(crate) const ROWS: &[Row] = &[
         288,
         "derived",
         "Tokens are compared in constant time and never logged; TLS is 1.2 or newer.",
-        c_288_no_secret_leaves
+        c_288_secrets_are_never_exposed
     ),
     row!(
         289,
@@ -53,7 +63,12 @@ pub(crate) const ROWS: &[Row] = &[
         "Header names match in any case.",
         c_289_any_case
     ),
-    row!(290, "derived", "Refusals slow clients down.", c_290_slower),
+    row!(
+        290,
+        "derived",
+        "Repeated authentication failures are rate-limited.",
+        c_290_failures_are_rate_limited
+    ),
 ];
 
 fn bearer(token: &str) -> String {
@@ -76,27 +91,30 @@ fn poll(server: &Server, headers: &[(&str, &str)]) -> Response {
 
 fn c_282_before_the_upgrade() {
     let server = server::with_token_auth();
-    let (_, token) = server.enrollment_token(&json!({}));
-    let before = server.rejected("auth");
+    let (_, token) = server.create_enrollment_token(&json!({}));
+    let before = server.rejected_count("auth");
     assert_eq!(upgrade(&server, &[]).status, 401);
     assert_eq!(poll(&server, &[]).status, 401);
-    assert!(server.rejected("auth") >= before + 2.0, "each is counted");
+    assert!(
+        server.rejected_count("auth") >= before + 2.0,
+        "each is counted"
+    );
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         assert_eq!(messages::error(&agent.hello()), None);
         agent.wait_for_session();
     }
     // without authentication, any header is accepted
-    let open = server::shared();
+    let open_server = server::shared();
     let credentials = bearer(&token);
     let headers = [("Authorization", credentials.as_str())];
-    assert!(Ws::try_open(open.opamp, Server::PATH, &headers).is_ok());
-    assert_eq!(poll(&open, &headers).status, 200);
+    assert!(Ws::try_open(open_server.opamp, Server::PATH, &headers).is_ok());
+    assert_eq!(poll(&open_server, &headers).status, 200);
 }
 
 fn c_283_status_401() {
     let server = server::with_token_auth();
-    let (id, token) = server.enrollment_token(&json!({}));
+    let (id, token) = server.create_enrollment_token(&json!({}));
     server.revoke_enrollment(&id);
     let wrong = format!("amp_{}", "A".repeat(43));
     for credentials in [
@@ -128,10 +146,10 @@ fn add_server_label(server: &Server, agent: &Agent<'_>) {
     assert_eq!(status, 200, "{response}");
 }
 
-fn c_285_polls() {
+fn c_285_every_poll_is_authenticated() {
     let server = server::with_token_auth();
-    let (id, token) = server.enrollment_token(&json!({}));
-    let (_, next) = server.enrollment_token(&json!({}));
+    let (id, token) = server.create_enrollment_token(&json!({}));
+    let (_, next) = server.create_enrollment_token(&json!({}));
     let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), &token);
     assert_eq!(messages::error(&agent.hello()), None);
     agent.wait_for_session();
@@ -152,7 +170,9 @@ fn c_285_polls() {
     assert_eq!(status(&mut agent, Some(&token)), 200);
     server.revoke_enrollment(&id);
     assert_eq!(status(&mut agent, Some(&token)), 401);
-    server.agent("its end", agent.uid, |agent| agent["owner_node"].is_null());
+    server.wait_for_agent("the disconnect", agent.uid, |agent| {
+        agent["owner_node"].is_null()
+    });
     // the token changes between polls, so revoking the old one does not affect the agent
     agent.token = Some(next);
     agent.reconnect();
@@ -160,10 +180,10 @@ fn c_285_polls() {
     assert_eq!(messages::error(&agent.send_heartbeat()), None);
 }
 
-fn c_286_live_socket() {
+fn c_286_revocation_closes_the_websocket() {
     let server = server::with_token_auth();
-    let (id, token) = server.enrollment_token(&json!({}));
-    let (_, other) = server.enrollment_token(&json!({}));
+    let (id, token) = server.create_enrollment_token(&json!({}));
+    let (_, other) = server.create_enrollment_token(&json!({}));
     let mut bystander = Agent::with_token(&server, Via::WebSocket, messages::uid(), &other);
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     // an agent that has sent nothing yet is disconnected as well
@@ -176,7 +196,7 @@ fn c_286_live_socket() {
     server.revoke_enrollment(&id);
     assert_eq!(agent.end(), End::Close(1008));
     assert_eq!(silent.end(), End::Close(1008));
-    server.agent("its end", agent.uid, |agent| {
+    server.wait_for_agent("the disconnect", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
     let credentials = bearer(&token);
@@ -187,19 +207,19 @@ fn c_286_live_socket() {
 
 fn c_287_bound_to_the_agent() {
     let server = server::with_token_auth();
-    let (_, token) = server.enrollment_token(&json!({}));
-    let (_, foreign) = server.enrollment_token(&json!({}));
-    for (mine, theirs) in [
+    let (_, token) = server.create_enrollment_token(&json!({}));
+    let (_, foreign) = server.create_enrollment_token(&json!({}));
+    for (agent_via, thief_via) in [
         (Via::WebSocket, Via::Http),
         (Via::WebSocket, Via::WebSocket),
         (Via::Http, Via::WebSocket),
         (Via::Http, Via::Http),
     ] {
-        let mut agent = Agent::with_token(&server, mine, messages::uid(), &token);
+        let mut agent = Agent::with_token(&server, agent_via, messages::uid(), &token);
         assert_eq!(messages::error(&agent.hello()), None);
         agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "secret: 1\n");
-        let mut thief = Agent::with_token(&server, theirs, agent.uid, &foreign);
+        let mut thief = Agent::with_token(&server, thief_via, agent.uid, &foreign);
         let refused = thief.hello();
         assert!(messages::is_bad_request(&refused), "{refused:?}");
         assert_eq!(refused.remote_config, None);
@@ -216,25 +236,27 @@ fn c_287_bound_to_the_agent() {
 
 /// Returns whether a file below `dir` contains these bytes.
 fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
-    fs::read_dir(dir).expect("a directory").any(|entry| {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            return any_file_contains(&path, bytes);
-        }
-        let is_token_file = path.file_name().is_some_and(|name| name == "admin.token");
-        let text = fs::read(&path).unwrap_or_default();
-        !is_token_file && text.windows(bytes.len()).any(|window| window == bytes)
-    })
+    fs::read_dir(dir)
+        .expect("the directory should be accessible")
+        .any(|entry| {
+            let path = entry.expect("an entry").path();
+            if path.is_dir() {
+                return any_file_contains(&path, bytes);
+            }
+            let is_token_file = path.file_name().is_some_and(|name| name == "admin.token");
+            let text = fs::read(&path).unwrap_or_default();
+            !is_token_file && text.windows(bytes.len()).any(|window| window == bytes)
+        })
 }
 
-fn c_288_no_secret_leaves() {
+fn c_288_secrets_are_never_exposed() {
     let server = Server::start(&["opamp.auth=token", "log.level=trace"]);
     let mut secrets = vec![server.admin_token().to_owned()];
     let operator = json!({"name": "conformance", "role": "viewer"});
     let (status, created) = server.request("POST", "/tokens", &operator);
     assert_eq!(status, 201, "{created}");
     secrets.push(created["token"].as_str().expect("a token").to_owned());
-    let (id, token) = server.enrollment_token(&json!({"uses": 1}));
+    let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
     let wrong = format!("amp_{}", "w".repeat(43));
     let mut outputs = Vec::new();
     for secret in [&token, &wrong] {
@@ -280,19 +302,19 @@ fn c_288_no_secret_leaves() {
         for text in &outputs {
             assert!(
                 !text.contains(secret.as_str()),
-                "{secret} stands in: {text}"
+                "{secret} appears in: {text}"
             );
         }
         assert!(
             !any_file_contains(&data, secret.as_bytes()),
-            "{secret} is kept"
+            "{secret} is stored"
         );
     }
 }
 
 fn c_289_any_case() {
     let server = server::with_token_auth();
-    let (_, token) = server.enrollment_token(&json!({}));
+    let (_, token) = server.create_enrollment_token(&json!({}));
     for name in [
         "Authorization",
         "authorization",
@@ -312,21 +334,21 @@ fn c_289_any_case() {
     }
 }
 
-fn c_290_slower() {
+fn c_290_failures_are_rate_limited() {
     let server = Server::start(&["opamp.auth=token"]);
-    let (_, token) = server.enrollment_token(&json!({}));
+    let (_, token) = server.create_enrollment_token(&json!({}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert_eq!(messages::error(&agent.hello()), None);
-    let wait = |response: Response| match response.status {
+    let retry_after_seconds = |response: Response| match response.status {
         401 => None,
         429 => response
             .header("retry-after")
-            .map(|text| text.parse::<u64>().expect("seconds")),
+            .map(|text| text.parse::<u64>().expect("should be whole seconds")),
         other => panic!("{other}"),
     };
     for request in [upgrade, poll] {
-        let waits = (0..200).find_map(|_| wait(request(&server, &[])));
-        assert!(waits.expect("a Retry-After header") >= 1);
+        let retry_after = (0..200).find_map(|_| retry_after_seconds(request(&server, &[])));
+        assert!(retry_after.expect("a Retry-After header") >= 1);
     }
     // a client with a valid token is not delayed
     assert_eq!(messages::error(&agent.send_heartbeat()), None);

@@ -1,4 +1,4 @@
-//! The effect of enrollment tokens beyond the checklist: uses, expiry, labels, and persistent enrollments.
+//! Behaviour of enrollment tokens that the checklist does not cover: use limits, expiry, labels, and persistence.
 
 use ampora_proto::wire::ServerToAgent;
 use serde_json::{Value, json};
@@ -15,14 +15,17 @@ fn is_served(reply: &ServerToAgent) -> bool {
 
 fn token_uses(server: &Server, id: &str) -> Value {
     let listed = server.get("/enrollment-tokens?limit=1000");
-    let mut items = listed["items"].as_array().expect("items").iter();
+    let mut items = listed["items"]
+        .as_array()
+        .expect("items should be an array")
+        .iter();
     let found = items.find(|item| item["id"] == id);
     found.expect("the token")["used"].clone()
 }
 
 pub(crate) fn uses_of_a_token_count_distinct_agents() {
     let server = server::with_token_auth();
-    let (id, token) = server.enrollment_token(&json!({"uses": 2}));
+    let (id, token) = server.create_enrollment_token(&json!({"uses": 2}));
     let uids = [messages::uid(), messages::uid()];
     for (uid, via) in uids.into_iter().zip(BOTH) {
         for _ in 0..2 {
@@ -41,20 +44,23 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
         }
         assert!(!server.has_agent(late.uid));
     }
-    let mut known = Agent::with_token(&server, Via::WebSocket, uids[1], &token);
-    assert!(is_served(&known.hello()));
+    let mut enrolled = Agent::with_token(&server, Via::WebSocket, uids[1], &token);
+    assert!(is_served(&enrolled.hello()));
     assert_eq!(token_uses(&server, &id), 2);
 }
 
-pub(crate) fn an_expired_token_stops_new_agents_alone() {
+pub(crate) fn an_expired_token_rejects_only_new_agents() {
     let server = server::with_token_auth();
-    let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 8}));
+    let (id, token) = server.create_enrollment_token(&json!({"ttl_seconds": 8}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert!(is_served(&agent.hello()));
     agent.wait_for_session();
     until_true("the token has expired", || {
         let listed = server.get("/enrollment-tokens?limit=1000");
-        let mut items = listed["items"].as_array().expect("items").iter();
+        let mut items = listed["items"]
+            .as_array()
+            .expect("items should be an array")
+            .iter();
         items.any(|item| item["id"] == id.as_str() && item["state"] == "expired")
     });
     for via in BOTH {
@@ -73,17 +79,17 @@ pub(crate) fn an_expired_token_stops_new_agents_alone() {
     );
 }
 
-pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
+pub(crate) fn token_labels_override_reported_labels() {
     let server = server::with_token_auth();
     let site = messages::name();
     let labels = json!({"conf": site, "tier": "edge"});
-    let (_, token) = server.enrollment_token(&json!({"labels": labels}));
+    let (_, token) = server.create_enrollment_token(&json!({"labels": labels}));
     let hash = server.assign_yaml(&site, "a: 1\n");
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         agent.label = "claimed".to_owned();
         assert!(is_served(&agent.hello()));
-        let view = server.agent("the labels", agent.uid, |agent| {
+        let view = server.wait_for_agent("the labels", agent.uid, |agent| {
             agent["labels"]["conf"] == "claimed" && agent["server_labels"] == labels
         });
         assert_eq!(view["group"], site.as_str());
@@ -111,10 +117,10 @@ pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
     }
 }
 
-pub(crate) fn places_survive_a_kill() {
+pub(crate) fn enrollments_survive_a_crash() {
     let server = Server::start(&["opamp.auth=token"]);
-    let (id, token) = server.enrollment_token(&json!({"uses": 1}));
-    let (other_id, other) = server.enrollment_token(&json!({}));
+    let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
+    let (other_id, other) = server.create_enrollment_token(&json!({}));
     let uid = messages::uid();
     let mut agent = Agent::with_token(&server, Via::WebSocket, uid, &token);
     assert!(is_served(&agent.hello()));
@@ -138,14 +144,14 @@ pub(crate) fn places_survive_a_kill() {
 }
 
 /// C-065: the agent connects with a temporary UID and receives a new UID.
-pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
+pub(crate) fn requesting_a_uid_counts_as_one_token_use() {
     let server = server::with_token_auth();
     for via in BOTH {
-        let (id, token) = server.enrollment_token(&json!({"uses": 1}));
+        let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let assigned = reply.agent_identification.expect("a uid");
-        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a uid");
+        let assigned = reply.agent_identification.expect("a UID should be present");
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a UID should be present");
         assert!(is_served(&agent.hello()));
         agent.wait_for_session();
         assert_eq!(token_uses(&server, &id), 1);
@@ -153,16 +159,16 @@ pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
 }
 
 /// A server-assigned UID stays bound to its agent, even if another agent connects with the original UID.
-pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
+pub(crate) fn an_assigned_uid_is_bound_to_its_token() {
     let server = server::with_token_auth();
-    let (_, token) = server.enrollment_token(&json!({}));
-    let (_, foreign) = server.enrollment_token(&json!({}));
+    let (_, token) = server.create_enrollment_token(&json!({}));
+    let (_, foreign) = server.create_enrollment_token(&json!({}));
     for via in BOTH {
         let old = messages::uid();
         let mut agent = Agent::with_token(&server, via, old, &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let assigned = reply.agent_identification.expect("a uid");
-        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a uid");
+        let assigned = reply.agent_identification.expect("a UID should be present");
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a UID should be present");
         assert!(is_served(&agent.hello()));
         agent.wait_for_session();
         let before = server.get(&format!("/agents/{}", agent.uid));

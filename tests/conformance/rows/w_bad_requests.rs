@@ -16,19 +16,19 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         291,
         "MUST",
-        "A malformed message is answered BadRequest.",
+        "A malformed message is answered with BadRequest.",
         c_291_malformed_message
     ),
     row!(
         292,
         "SHOULD",
-        "The text says what is wrong.",
-        c_292_text_explains
+        "The error message describes the problem.",
+        c_292_error_message_describes_the_problem
     ),
     row!(
         293,
         "derived",
-        "Over plain HTTP the answer is 200 with the error in it.",
+        "Over plain HTTP, the response has status 200 and contains the error.",
         c_293_error_in_a_200
     ),
     row!(
@@ -52,8 +52,8 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         297,
         "must",
-        "Of pending requests, only the newest of each kind is sent.",
-        c_297_newest_is_enough
+        "Only the newest pending request of each kind is sent.",
+        c_297_only_newest_request_is_sent
     ),
     row!(
         298,
@@ -72,20 +72,20 @@ pub(crate) const ROWS: &[Row] = &[
 /// Returns bodies that are malformed in different ways.
 fn malformed_bodies() -> Vec<Vec<u8>> {
     let uid = messages::uid();
-    let start = messages::field(1, uid.as_bytes());
+    let uid_field = messages::field(1, uid.as_bytes());
     let mut bodies = vec![
         vec![0xFF; 40],
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
         // a field whose length exceeds the message
-        [&start[..], &[0x1A, 0x7F, 1]].concat(),
+        [&uid_field[..], &[0x1A, 0x7F, 1]].concat(),
         // a varint that never ends
-        [&start[..], &[0x10], &[0xFF; 11]].concat(),
+        [&uid_field[..], &[0x10], &[0xFF; 11]].concat(),
         // health is encoded as a number
-        [&start[..], &[0x28, 1]].concat(),
+        [&uid_field[..], &[0x28, 1]].concat(),
         // field number 0
-        [&start[..], &[0x02, 0]].concat(),
+        [&uid_field[..], &[0x02, 0]].concat(),
         // a protobuf group without an end tag
-        [&start[..], &[0xA3, 0x06]].concat(),
+        [&uid_field[..], &[0xA3, 0x06]].concat(),
     ];
     let bytes: [u8; 200] = ampora::entropy::bytes();
     bodies.push([&[0x07], &bytes[..]].concat());
@@ -95,7 +95,7 @@ fn malformed_bodies() -> Vec<Vec<u8>> {
 fn c_291_malformed_message() {
     let server = server::shared();
     for via in BOTH {
-        let before = server.rejected("malformed");
+        let before = server.rejected_count("malformed");
         let mut agent = Agent::introduced(&server, via);
         let bodies = malformed_bodies();
         for body in &bodies {
@@ -105,7 +105,7 @@ fn c_291_malformed_message() {
                 "{via:?}: {body:?}: {reply:?}"
             );
         }
-        assert!(server.rejected("malformed") >= before + bodies.len() as f64);
+        assert!(server.rejected_count("malformed") >= before + bodies.len() as f64);
         assert_eq!(
             agent.send_heartbeat().error_response,
             None,
@@ -114,7 +114,7 @@ fn c_291_malformed_message() {
     }
 }
 
-fn c_292_text_explains() {
+fn c_292_error_message_describes_the_problem() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
@@ -122,7 +122,7 @@ fn c_292_text_explains() {
             agent
                 .request_bytes(body)
                 .error_response
-                .expect("an error")
+                .expect("the reply should be an error")
                 .error_message
         };
         let wrong_uid = text(&messages::field(1, b"short"), &mut agent);
@@ -184,7 +184,7 @@ fn c_296_copies_have_no_effect() {
         let mut message = agent.message();
         message.health = Some(messages::health(false, "once"));
         assert_eq!(agent.request(&message).flags, 0);
-        let view = server.agent("the report", agent.uid, |agent| {
+        let view = server.wait_for_agent("the report", agent.uid, |agent| {
             agent["health"]["status"] == "once"
         });
         for _ in 0..3 {
@@ -192,10 +192,10 @@ fn c_296_copies_have_no_effect() {
             assert_eq!(
                 (reply.flags, reply.remote_config),
                 (0, None),
-                "{via:?}: a copy is no gap"
+                "{via:?}: a copy is not a gap"
             );
         }
-        let after = server.agent("the agent", agent.uid, |_| true);
+        let after = server.wait_for_agent("the agent", agent.uid, |_| true);
         assert_eq!(view["health"], after["health"]);
         assert_eq!(view["last_change"], after["last_change"], "{via:?}");
         assert_eq!(
@@ -206,12 +206,12 @@ fn c_296_copies_have_no_effect() {
     }
 }
 
-fn c_297_newest_is_enough() {
+fn c_297_only_newest_request_is_sent() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        server.agent("goodbye", agent.uid, |agent| {
+        server.wait_for_agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
         let mut last = Vec::new();
@@ -268,7 +268,7 @@ fn c_299_others_on_the_socket() {
         assert_eq!(
             reply.instance_uid,
             bad.as_bytes()[..],
-            "the offer reaches the right agent"
+            "the error is addressed to the right agent"
         );
         let mut message = messages::bare(good, number);
         message.agent_description = (number == 0).then(|| messages::description(&[]));

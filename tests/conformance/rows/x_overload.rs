@@ -30,7 +30,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         302,
         "MAY",
-        "A request or upgrade that cannot be served is answered 503.",
+        "A request or upgrade that cannot be served is answered with 503.",
         c_302_status_503
     ),
     row!(
@@ -43,13 +43,13 @@ pub(crate) const ROWS: &[Row] = &[
         304,
         "recommended",
         "There are at least 30 s between attempts.",
-        "implemented for UNAVAILABLE; rejected connections are spread over the time that they need, which may be shorter"
+        "implemented for UNAVAILABLE; retries of rejected connections are spread over the time needed to accept them, which may be less"
     ),
     row!(
         305,
         "derived",
         "Retry-After is randomized, so that rejected clients do not return at the same time.",
-        c_305_spread
+        c_305_retry_after_is_randomized
     ),
     row!(
         307,
@@ -61,7 +61,7 @@ pub(crate) const ROWS: &[Row] = &[
         309,
         "derived",
         "New connections are rejected before existing ones are closed.",
-        c_309_established_ones_stay
+        c_309_existing_connections_stay_open
     ),
     row!(
         311,
@@ -71,7 +71,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-/// The first batch has ten agents. It doubles once they have confirmed the configuration.
+/// Slow start first offers the configuration to ten agents, and doubles that number once they have confirmed it.
 fn c_311_slow_start() {
     let server = server::shared();
     let label = messages::name();
@@ -81,18 +81,18 @@ fn c_311_slow_start() {
     for agent in &mut agents {
         assert_eq!(messages::error(&agent.hello()), None);
         agent.wait_for_session();
-        // an agent without a configuration receives the first version immediately
+        // report some configuration, because slow start does not delay agents that have none
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
-        server.agent("its report", agent.uid, |agent| {
+        server.wait_for_agent("its report", agent.uid, |agent| {
             agent["config"]["reported_hash"].is_string()
         });
     }
-    let (version, hash) = server.version(&label, &[("", "text/yaml", b"a: 1\n")]);
+    let (version, hash) = server.create_version(&label, &[("", "text/yaml", b"a: 1\n")]);
     let configuration = json!({"name": label, "version": version});
     let group = json!({
         "selector": format!("conf={label}"), "configuration": configuration, "pace": "slow-start",
     });
-    server.group(&label, &group);
+    server.put_group(&label, &group);
     let mut offered = BTreeSet::new();
     for window in [10, 20, 25] {
         until("the next batch", || {
@@ -110,8 +110,8 @@ fn c_311_slow_start() {
         });
         for (number, agent) in agents.iter_mut().enumerate() {
             let replies = agent.send_heartbeats(2);
-            let more = replies.iter().any(|reply| reply.remote_config.is_some());
-            assert!(!more, "agent {number} beyond a batch of {window}");
+            let has_offer = replies.iter().any(|reply| reply.remote_config.is_some());
+            assert!(!has_offer, "agent {number} beyond a batch of {window}");
         }
         for number in &offered {
             agents[*number].report(&hash, RemoteConfigStatuses::Applied);
@@ -138,7 +138,10 @@ fn c_301_retry_in_nanoseconds() {
     let _connected = Agent::introduced(&server, Via::WebSocket);
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let error = agent.hello().error_response.expect("an error");
+        let error = agent
+            .hello()
+            .error_response
+            .expect("the reply should be an error");
         let Some(Details::RetryInfo(retry)) = error.details else {
             panic!("{error:?}")
         };
@@ -146,13 +149,13 @@ fn c_301_retry_in_nanoseconds() {
         let error = agent
             .request_bytes(&[0xFF; 9])
             .error_response
-            .expect("an error");
+            .expect("the reply should be an error");
         assert_eq!(error.details, None);
     }
 }
 
-/// Starts a server whose only connection slot is in use, and passes its responses to other clients over both
-/// transports to `check`.
+/// Starts a server whose only connection slot is in use, sends it further upgrades and polls, and calls `check` with
+/// each response.
 fn for_each_refusal(settings: &[&str], check: impl Fn(Response)) {
     let server = Server::start(&[&["opamp.max_connections=1"], settings].concat());
     let mut holder = Agent::introduced(&server, Via::WebSocket);
@@ -183,13 +186,13 @@ fn c_303_retry_after() {
     });
 }
 
-fn c_305_spread() {
+fn c_305_retry_after_is_randomized() {
     let waits = std::cell::RefCell::new(BTreeSet::new());
     for_each_refusal(&["opamp.accept_rate_per_second=2"], |refused| {
         let wait = refused.header("retry-after").expect("a Retry-After header");
         waits
             .borrow_mut()
-            .insert(wait.parse::<u32>().expect("seconds"));
+            .insert(wait.parse::<u32>().expect("should be whole seconds"));
     });
     assert!(waits.borrow().len() >= 5, "{waits:?}");
 }
@@ -201,15 +204,15 @@ fn c_307_small_body() {
     });
 }
 
-fn c_309_established_ones_stay() {
+fn c_309_existing_connections_stay_open() {
     let server = Server::start(&["opamp.max_connections=5"]);
-    let mut held: Vec<_> = (0..5)
+    let mut connected: Vec<_> = (0..5)
         .map(|_| Agent::introduced(&server, Via::WebSocket))
         .collect();
     for _ in 0..50 {
         let refused = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
         assert_eq!(refused.status, 503);
-        for agent in &mut held {
+        for agent in &mut connected {
             assert_eq!(agent.send_heartbeat().error_response, None);
         }
     }

@@ -18,7 +18,7 @@ pub(crate) const ROWS: &[Row] = &[
         306,
         "SHOULD",
         "Throttled agents do not count as disconnected while they wait.",
-        c_306_throttled_agents_are_not_missed
+        c_306_throttled_agents_stay_connected
     ),
     row!(
         308,
@@ -40,7 +40,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-fn c_306_throttled_agents_are_not_missed() {
+fn c_306_throttled_agents_stay_connected() {
     let server = Server::start(&[
         "opamp.heartbeat_window_seconds=5",
         "opamp.max_connections=1",
@@ -52,11 +52,11 @@ fn c_306_throttled_agents_are_not_missed() {
     // the agent disconnects, and another one takes the only connection slot
     drop(throttled.link);
     let mut holder = None;
-    until_true("the place", || {
+    until_true("the connection slot is taken", || {
         holder = Ws::try_open(server.opamp, Server::PATH, &[]).ok();
         holder.is_some()
     });
-    // many clients, so that the agent is told to wait for longer than the window
+    // other rejected clients raise the agent's `Retry-After` above the heartbeat window
     for _ in 0..30 {
         http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
     }
@@ -67,7 +67,7 @@ fn c_306_throttled_agents_are_not_missed() {
         let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
         let wait = refused.header("retry-after").expect("a Retry-After header");
-        let wait = wait.parse::<u64>().expect("seconds");
+        let wait = wait.parse::<u64>().expect("should be whole seconds");
         if wait >= 9 {
             break (since, wait);
         }
@@ -80,26 +80,26 @@ fn c_306_throttled_agents_are_not_missed() {
         assert_eq!(view["state"], "connected", "{view}");
         pause();
     }
-    server.agent("missed in the end", throttled.uid, |agent| {
+    server.wait_for_agent("the eventual timeout", throttled.uid, |agent| {
         agent["state"] != "connected"
     });
 }
 
 fn c_308_storm_of_connections() {
-    const STORM: usize = 600;
+    const CONNECTIONS: usize = 600;
     const DELAY_MAX: Duration = Duration::from_secs(5);
     let server = Server::start(&["opamp.accept_rate_per_second=30"]);
     let mut accepted: Vec<_> = (0..10)
         .map(|_| Agent::introduced(&server, Via::WebSocket))
         .collect();
-    let before = server.rejected("overload");
-    let storm = Stopwatch::now();
+    let before = server.rejected_count("overload");
+    let stopwatch = Stopwatch::now();
     let refused: usize = std::thread::scope(|scope| {
-        let stormers: Vec<_> = (0..6)
+        let clients: Vec<_> = (0..6)
             .map(|_| {
                 scope.spawn(|| {
                     let (mut refused, mut latencies) = (0, Latencies::default());
-                    for _ in 0..STORM / 6 {
+                    for _ in 0..CONNECTIONS / 6 {
                         let since = Stopwatch::now();
                         let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
                         latencies.record(since.elapsed());
@@ -107,7 +107,7 @@ fn c_308_storm_of_connections() {
                             let wait = response
                                 .header("retry-after")
                                 .expect("a Retry-After header");
-                            assert!(wait.parse::<u64>().expect("seconds") >= 1);
+                            assert!(wait.parse::<u64>().expect("should be whole seconds") >= 1);
                             refused += 1;
                         }
                     }
@@ -117,7 +117,7 @@ fn c_308_storm_of_connections() {
             })
             .collect();
         let mut latencies = Latencies::default();
-        while stormers.iter().any(|stormer| !stormer.is_finished()) {
+        while clients.iter().any(|client| !client.is_finished()) {
             for agent in &mut accepted {
                 let since = Stopwatch::now();
                 assert_eq!(
@@ -130,15 +130,17 @@ fn c_308_storm_of_connections() {
             }
         }
         latencies.assert_progress();
-        let ends = stormers.into_iter().map(|stormer| stormer.join());
-        ends.map(|end| end.expect("no client panics")).sum()
+        let results = clients.into_iter().map(|client| client.join());
+        results
+            .map(|result| result.expect("no client panics"))
+            .sum()
     });
-    let allowed = 30.0 * (storm.elapsed().as_secs_f64() + 1.0) + 1.0;
+    let allowed = 30.0 * (stopwatch.elapsed().as_secs_f64() + 1.0) + 1.0;
     assert!(
-        refused > 0 && (STORM - refused) as f64 <= allowed,
-        "{refused} of {STORM} were refused"
+        refused > 0 && (CONNECTIONS - refused) as f64 <= allowed,
+        "{refused} of {CONNECTIONS} were refused"
     );
-    assert!(server.rejected("overload") >= before + refused as f64);
+    assert!(server.rejected_count("overload") >= before + refused as f64);
 }
 
 /// Agents that continue their sessions after the server has lost some or all of their state.
@@ -168,12 +170,12 @@ impl<'a> ReturningAgents<'a> {
         let since = Stopwatch::now();
         let (mut asked, mut bytes) = (0, 0);
         until_true("every agent was asked", || {
-            let mut waiting = Vec::new();
+            let mut not_asked = Vec::new();
             for mut agent in self.agents.drain(..) {
                 let reply = agent.send_heartbeat();
                 assert_eq!(reply.error_response, None);
                 if !messages::requests_full_state(&reply) {
-                    waiting.push(agent);
+                    not_asked.push(agent);
                     continue;
                 }
                 asked += 1;
@@ -183,13 +185,13 @@ impl<'a> ReturningAgents<'a> {
                 // an agent is only asked once, and its report is sufficient
                 assert_eq!(agent.request(&full).flags & 1, 0);
                 let seconds = since.elapsed().as_secs_f64() + 1.0;
-                let most = seconds * agents_per_second as f64 + 1.0;
-                assert!(f64::from(asked) <= most, "{asked} in {seconds} s");
+                let limit = seconds * agents_per_second as f64 + 1.0;
+                assert!(f64::from(asked) <= limit, "{asked} in {seconds} s");
                 // some agents may have been asked while the server expected smaller reports
-                let most = seconds * bytes_per_second as f64 + 6.0 * full.encoded_len() as f64;
-                assert!(bytes as f64 <= most, "{bytes} bytes in {seconds} s");
+                let limit = seconds * bytes_per_second as f64 + 6.0 * full.encoded_len() as f64;
+                assert!(bytes as f64 <= limit, "{bytes} bytes in {seconds} s");
             }
-            self.agents = waiting;
+            self.agents = not_asked;
             self.agents.is_empty()
         });
     }
@@ -217,7 +219,7 @@ fn c_310_full_states_within_their_budget() {
     });
     // known agents and a server that was killed: it has their records but not their sequence numbers
     let server = start(settings(30, 64 << 20));
-    let known: Vec<_> = (0..60)
+    let saved_agents: Vec<_> = (0..60)
         .map(|_| {
             let mut agent = Agent::new(&server, Via::WebSocket);
             assert_eq!(agent.hello().error_response, None);
@@ -229,10 +231,10 @@ fn c_310_full_states_within_their_budget() {
     until_true("all agents are known", || {
         server.get("/agents?limit=1000")["items"]
             .as_array()
-            .is_some_and(|items| items.len() == known.len())
+            .is_some_and(|items| items.len() == saved_agents.len())
     });
     let server = server.kill_and_restart();
-    let agents = known.into_iter().map(|(uid, label, sequence, _)| {
+    let agents = saved_agents.into_iter().map(|(uid, label, sequence, _)| {
         let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
         agent.sequence = sequence;
         agent
@@ -263,7 +265,7 @@ fn c_312_queue_to_a_slow_client() {
         agent.wait_for_desired(&hash);
         hash
     };
-    // more data than the system buffers can hold, to a connection that is not read
+    // offer more data than the socket buffers can hold, while the agent does not read
     let mut last = Vec::new();
     for number in 0..CHANGES {
         last = change(&agent, number);

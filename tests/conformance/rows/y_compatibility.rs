@@ -26,7 +26,7 @@ pub(crate) const ROWS: &[Row] = &[
         315,
         "MUST",
         "Reserved bits and fields are not used for private data.",
-        c_315_nothing_private
+        c_315_no_private_fields
     ),
     row!(
         316,
@@ -37,7 +37,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         317,
         "derived",
-        "Clients of 2022 work: no uid header, no fields from 11 on.",
+        "Clients from 2022 work, which send no UID header and no field numbered 11 or higher.",
         c_317_old_clients
     ),
     row!(
@@ -49,13 +49,13 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         319,
         "MUST",
-        "Fields in development never go to agents that do not signal them.",
+        "Fields that are still in development are only sent to agents that announce support for them.",
         c_319_no_fields_in_development
     ),
     elsewhere!(
         320,
         "derived",
-        "At least one client that is not in Go runs in the pipeline.",
+        "CI tests at least one client that is not written in Go.",
         "tests/interop/libraries.rs",
         ["node_http", "python_http", "java_websocket", "java_http"]
     ),
@@ -114,7 +114,7 @@ fn c_313_unknown_fields() {
         let reply = agent.request_bytes(&body);
         assert_eq!(reply.error_response, None, "{via:?}");
         agent.wait_for_session();
-        server.agent_resource("the tree", agent.uid, "/health", |tree| {
+        server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "odd" && tree["components"]["leaf"]["healthy"] == true
         });
     }
@@ -141,7 +141,7 @@ fn c_314_unknown_enums() {
             message.health = Some(messages::health(false, "with unknown numbers"));
         });
         assert_eq!(reply.error_response, None, "{via:?}");
-        let view = server.agent("the report", agent.uid, |agent| {
+        let view = server.wait_for_agent("the report", agent.uid, |agent| {
             agent["health"]["status"] == "with unknown numbers"
         });
         assert_eq!(view["config"]["reported_hash"], hex::encode([4; 32]));
@@ -150,19 +150,19 @@ fn c_314_unknown_enums() {
     }
 }
 
-fn c_315_nothing_private() {
-    // every message of the suite is decoded and measured, so fields outside the schema would be detected
+fn c_315_no_private_fields() {
+    // every message of the suite is decoded and its length is compared, so fields outside the schema would be detected
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
         server.dispatch("restart", agent.uid);
-        agent.next_that("the command", |message| message.command.is_some());
+        agent.next_matching("the command", |message| message.command.is_some());
         agent.send_part(|message| message.flags = 1);
         agent.request_bytes(&[0xFF; 9]);
     }
-    assert!(crate::watch::messages() > 10);
+    assert!(crate::invariants::checked_messages() > 10);
 }
 
 fn c_316_order_and_repetition() {
@@ -183,7 +183,7 @@ fn c_316_order_and_repetition() {
             (reply.error_response, reply.instance_uid),
             (None, agent.uid.as_bytes().to_vec().into())
         );
-        server.agent("both halves", agent.uid, |view| {
+        server.wait_for_agent("both halves", agent.uid, |view| {
             view["labels"]["conf"] == agent.label.as_str()
                 && view["labels"]["second"] == "half"
                 && view["health"]["status"] == "first of all"
@@ -220,7 +220,7 @@ fn c_318_new_clients() {
             message.effective_config = Some(config);
         });
         assert_eq!(reply.error_response, None);
-        server.agent_resource("the file", agent.uid, "/effective-config", |config| {
+        server.wait_for_resource("the file", agent.uid, "/effective-config", |config| {
             config["files"][0]["name"] == "main"
         });
     }

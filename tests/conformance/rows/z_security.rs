@@ -33,7 +33,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         324,
         "derived",
-        "Inbound data is escaped when it is shown, and limited for each field and credential.",
+        "Inbound data is escaped when it is shown, and limited per field and per credential.",
         c_324_inbound_data_is_escaped_and_capped
     ),
     open!(
@@ -45,8 +45,8 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         326,
         "derived",
-        "The audit log contains who has offered what to which agent.",
-        c_326_assignments_are_on_record
+        "The audit log records which operator assigned which configuration to which agents.",
+        c_326_assignments_are_audited
     ),
 ];
 
@@ -63,7 +63,7 @@ fn c_321_refusal_is_shown() {
                 "refused by <policy> & \"rule 7\"",
             ));
         });
-        server.agent("the reason", agent.uid, |agent| {
+        server.wait_for_agent("the reason", agent.uid, |agent| {
             agent["config"]["status"] == "failed"
                 && agent["config"]["error"] == "refused by <policy> & \"rule 7\""
         });
@@ -72,7 +72,7 @@ fn c_321_refusal_is_shown() {
 
 fn c_324_inbound_data_is_escaped_and_capped() {
     let server = Server::start(&["opamp.auth=token", "agents.max_per_token=2"]);
-    let (_, token) = server.enrollment_token(&json!({}));
+    let (_, token) = server.create_enrollment_token(&json!({}));
     let script = "<script>alert(1)</script>";
     let mut connected = Vec::new();
     for via in BOTH {
@@ -84,7 +84,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         });
         assert_eq!(messages::error(&reply), None);
         // the value is data in a JSON document, and browsers do not interpret it as HTML
-        server.agent("the label", agent.uid, |agent| {
+        server.wait_for_agent("the label", agent.uid, |agent| {
             agent["labels"]["conf"] == script && agent["labels"]["long"].is_null()
         });
         let bearer = format!("Bearer {}", server.admin_token());
@@ -95,7 +95,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
         connected.push(agent);
     }
-    let before = server.rejected("overload");
+    let before = server.rejected_count("overload");
     for via in BOTH {
         let mut one_more = Agent::with_token(&server, via, messages::uid(), &token);
         let refused = one_more.hello();
@@ -108,12 +108,12 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         assert!(!server.has_agent(one_more.uid));
     }
     assert!(
-        server.rejected("overload") >= before + 2.0,
+        server.rejected_count("overload") >= before + 2.0,
         "each message is counted"
     );
 }
 
-fn c_326_assignments_are_on_record() {
+fn c_326_assignments_are_audited() {
     let server = server::shared();
     let agent = Agent::introduced(&server, BOTH[0]);
     let hash = server.assign_yaml(&agent.label, "a: 326\n");

@@ -12,7 +12,7 @@ const DISK_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// A machine between two power cuts. Dropping it removes the mount.
 pub(crate) struct Machine {
-    holder: Child,
+    namespace_holder: Child,
     home: PathBuf,
     image: PathBuf,
 }
@@ -21,33 +21,37 @@ impl Machine {
     /// Creates a machine with an empty disk. All its files are in `home`.
     pub(crate) fn new(home: &Path) -> Self {
         let image = home.join("disk-0");
-        let file = fs::File::create(&image).expect("it can be created");
+        let file = fs::File::create(&image).expect("the image should be created");
         file.set_len(DISK_BYTES).expect("the image can be resized");
-        run("mkfs.ext4", &["-q", "-F", text(&image)]);
+        run("mkfs.ext4", &["-q", "-F", path_str(&image)]);
         Self::boot(home, image)
     }
 
-    /// Mounts a disk. The file system only replays its journal.
+    /// Mounts a disk image. The file system replays its journal, but `fsck` is not run.
     fn boot(home: &Path, image: PathBuf) -> Self {
-        let at = home.join("mount");
-        fs::create_dir_all(&at).expect("it can be created");
-        let (disk, at) = (text(&image), text(&at));
-        let mount = format!("mount -o loop '{disk}' '{at}' && echo mounted && exec sleep 3600");
-        let mut holder = Command::new("unshare")
+        let mount_point = home.join("mount");
+        fs::create_dir_all(&mount_point).expect("the mount point should be created");
+        let (disk, mount_point) = (path_str(&image), path_str(&mount_point));
+        let mount =
+            format!("mount -o loop '{disk}' '{mount_point}' && echo mounted && exec sleep 3600");
+        let mut namespace_holder = Command::new("unshare")
             .args(["-m", "sh", "-c", &mount])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = holder.stdout.as_mut().expect("piped");
+        let out = namespace_holder
+            .stdout
+            .as_mut()
+            .expect("stdout should be piped");
         let mounted = out.read_exact(&mut printed);
         assert!(
             mounted.is_ok() && printed == *b"mounted\n",
             "{disk} could not be mounted: this test requires root and loop devices"
         );
         Self {
-            holder,
+            namespace_holder,
             home: home.to_owned(),
             image,
         }
@@ -58,24 +62,30 @@ impl Machine {
         let data = self.home.join("mount/data");
         let mut command = Command::new("nsenter");
         command
-            .arg(format!("--mount=/proc/{}/ns/mnt", self.holder.id()))
+            .arg(format!(
+                "--mount=/proc/{}/ns/mnt",
+                self.namespace_holder.id()
+            ))
             .arg(program())
             .args(serve_args(&data));
-        Process::of(command, &self.home, &data)
+        Process::from_command(command, &self.home, &data)
     }
 
     /// Returns the path of the data directory from the point of view of this process.
     pub(crate) fn data(&self) -> PathBuf {
-        let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
+        let root = PathBuf::from(format!("/proc/{}/root", self.namespace_holder.id()));
         let data = self.home.join("mount/data");
         root.join(data.strip_prefix("/").expect("an absolute path"))
     }
 
-    /// Copies the current content of the disk: everything that the file system has made durable, and what it happened
-    /// to write.
+    /// Copies the current content of the disk: everything that was synced, plus any unsynced data that the kernel
+    /// has already written.
     pub(crate) fn copy_disk(&self, number: usize) -> PathBuf {
         let copy = self.home.join(format!("disk-{number}"));
-        run("cp", &["--sparse=always", text(&self.image), text(&copy)]);
+        run(
+            "cp",
+            &["--sparse=always", path_str(&self.image), path_str(&copy)],
+        );
         copy
     }
 
@@ -83,19 +93,19 @@ impl Machine {
     pub(crate) fn boot_again(self, image: PathBuf) -> Self {
         let (home, old) = (self.home.clone(), self.image.clone());
         drop(self);
-        fs::remove_file(old).expect("it exists");
+        fs::remove_file(old).expect("the old image should exist");
         Self::boot(&home, image)
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        drop(self.holder.kill());
-        drop(self.holder.wait());
+        drop(self.namespace_holder.kill());
+        drop(self.namespace_holder.wait());
     }
 }
 
-fn text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("a UTF-8 path")
 }
 

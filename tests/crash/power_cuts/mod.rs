@@ -1,7 +1,8 @@
 //! Simulates power cuts: copies the disk of a machine while the program is under load, and starts a machine with the
 //! copy.
 //!
-//! Everything that was acknowledged before the copy must exist unchanged, and the store must open without help.
+//! Everything that was acknowledged before the copy must exist unchanged, and the store must open without
+//! manual repair.
 //!
 //! The process is stopped while its disk is copied. Disks that lose their own cache are not simulated. `AMPORA_SEED`
 //! repeats the random decisions of a run.
@@ -25,10 +26,10 @@ use machine::Machine;
 const CUTS: usize = 20;
 const CLIENTS: usize = 4;
 /// Time until clients have read the last responses of a stopped process.
-const ANSWERS_ARRIVE: Duration = Duration::from_millis(50);
+const RESPONSE_GRACE_PERIOD: Duration = Duration::from_millis(50);
 
-/// Runs the load, stops the process at a random moment, and copies the disk. Everything that the clients were told
-/// was acknowledged before the copy.
+/// Runs the load, stops the process at a random moment, and copies the disk. Every acknowledgement that a
+/// client receives was therefore sent before the copy.
 async fn load_and_cut(
     machine: Machine,
     process: &mut Process,
@@ -45,7 +46,7 @@ async fn load_and_cut(
         tokio::time::sleep(duration).await;
         let pid = i32::try_from(process.id()).expect("a process id");
         kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("the process is running");
-        tokio::time::sleep(ANSWERS_ARRIVE).await;
+        tokio::time::sleep(RESPONSE_GRACE_PERIOD).await;
         let disk = machine.copy_disk(cut);
         process.kill();
         stop.store(true, Ordering::Relaxed);
@@ -63,7 +64,7 @@ async fn twenty_power_cuts_lose_nothing() {
     println!("AMPORA_SEED={seed}");
     let began = Instant::now();
     let mut rng = StdRng::seed_from_u64(seed);
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temporary directory should be created");
     let mut machine = Machine::new(home.path());
     let mut clients: Vec<_> = (0..CLIENTS)
         .map(|name| Client::new(name, rng.random()))
@@ -84,23 +85,23 @@ async fn twenty_power_cuts_lose_nothing() {
     }
     let mut process = machine.start();
     let api = process.ready_in(&machine.data()).await;
-    let mut results = (0, 0);
+    let (mut versions, mut dispatches) = (0, 0);
     for client in &mut clients {
         client.retry(&api).await;
         verify(&api, &client.results, 0).await;
-        results.0 += client.results.versions.len();
-        results.1 += client.results.dispatches.len();
+        versions += client.results.versions.len();
+        dispatches += client.results.dispatches.len();
     }
     assert_eq!(
         count_dispatches(&api).await,
-        results.1,
+        dispatches,
         "one dispatch for each key"
     );
     println!(
         "{CUTS} power cuts, {} versions and {} dispatches acknowledged, {:?}",
-        results.0,
-        results.1,
+        versions,
+        dispatches,
         began.elapsed()
     );
-    assert!(results.0 > 2 * CUTS, "the load was too low");
+    assert!(versions > 2 * CUTS, "the load was too low");
 }

@@ -46,13 +46,13 @@ pub(crate) fn check(bytes: &[u8]) {
         host_name: Some("host".to_owned()),
         ..Sources::default()
     };
-    fs::write(&*FILE, file).expect("a directory that can be written to");
+    fs::write(&*FILE, file).expect("the configuration file should be writable");
     match load(&sources) {
         Ok(loaded) => check_round_trip(&loaded),
         Err(error) => {
             assert!(!error.problems.is_empty());
             assert!(!error.to_string().is_empty());
-            // count once, because one file may have very many problems
+            // count the lines only once, because one file may have very many problems
             let lines = String::from_utf8_lossy(file).split(['\n', '\r']).count() as u64;
             for problem in &error.problems {
                 check_location(problem, lines);
@@ -81,7 +81,7 @@ fn check_location(problem: &ConfigProblem, lines: u64) {
         Some(SettingSource::Variable(_) | SettingSource::Flag(_)) => {}
         None => assert!(
             problem.text.contains(&*FILE.to_string_lossy()),
-            "nowhere: {problem}"
+            "the problem has no location: {problem}"
         ),
     }
 }
@@ -90,18 +90,18 @@ fn check_location(problem: &ConfigProblem, lines: u64) {
 /// paths absolute.
 fn check_round_trip(loaded: &Loaded) {
     locate_admin(&loaded.config, None);
-    let Some(first) = read_again(&effective(&loaded.config)) else {
+    let Some(first) = load_printed(&effective(&loaded.config)) else {
         return;
     };
     let printed = effective(&first);
-    let second = read_again(&printed).expect("a printed configuration can be loaded");
+    let second = load_printed(&printed).expect("a printed configuration can be loaded");
     assert_eq!(second, first);
     assert_eq!(effective(&second), printed);
 }
 
-/// Returns `None` if a secret was left out.
-fn read_again(printed: &str) -> Option<Config> {
-    fs::write(&*FILE, printed).expect("a directory that can be written to");
+/// Loads a printed configuration. Returns `None` if that fails because a secret was redacted.
+fn load_printed(printed: &str) -> Option<Config> {
+    fs::write(&*FILE, printed).expect("the configuration file should be writable");
     let again = load(&Sources {
         file: Some(FILE.clone()),
         ..Sources::default()

@@ -12,23 +12,27 @@ use serde::de::DeserializeOwned;
 
 /// Panics if a guarantee is violated.
 pub(crate) fn check(bytes: &[u8]) {
-    let Some((choice, rest)) = bytes.split_first() else {
+    let Some((type_byte, rest)) = bytes.split_first() else {
         return;
     };
-    let enveloped = choice & 0x80 != 0;
-    match choice & 0x07 {
-        0..=2 => stored::<Entry>(EnvelopeKind::LogEntry, rest, enveloped),
-        3 => stored::<Vote>(EnvelopeKind::Vote, rest, enveloped),
-        4 => stored::<Option<LogId>>(EnvelopeKind::LogId, rest, enveloped),
-        5 | 6 => stored::<Row>(EnvelopeKind::Row, rest, enveloped),
-        _ => key(rest),
+    let add_envelope = type_byte & 0x80 != 0;
+    match type_byte & 0x07 {
+        0..=2 => check_round_trip::<Entry>(EnvelopeKind::LogEntry, rest, add_envelope),
+        3 => check_round_trip::<Vote>(EnvelopeKind::Vote, rest, add_envelope),
+        4 => check_round_trip::<Option<LogId>>(EnvelopeKind::LogId, rest, add_envelope),
+        5 | 6 => check_round_trip::<Row>(EnvelopeKind::Row, rest, add_envelope),
+        _ => check_row_key(rest),
     }
 }
 
-fn stored<T: Serialize + DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8], enveloped: bool) {
+fn check_round_trip<T: Serialize + DeserializeOwned>(
+    kind: EnvelopeKind,
+    bytes: &[u8],
+    add_envelope: bool,
+) {
     let envelope;
-    let bytes = if enveloped {
-        envelope = in_envelope(kind, bytes);
+    let bytes = if add_envelope {
+        envelope = wrap_in_envelope(kind, bytes);
         &envelope
     } else {
         bytes
@@ -38,10 +42,13 @@ fn stored<T: Serialize + DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8], env
     };
     let written = encode(kind, &value).expect("a decoded value can be encoded");
     let again = decode::<T>(kind, &written).expect("an encoded value can be decoded");
-    assert_eq!(encode(kind, &again).expect("the same size"), written);
+    assert_eq!(
+        encode(kind, &again).expect("the value should encode again"),
+        written
+    );
 }
 
-fn in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {
+fn wrap_in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {
     let mut out = vec![0xA5, 0, 1];
     out.extend_from_slice(&(kind as u16).to_be_bytes());
     let length = u32::try_from(body.len()).expect("inputs are small");
@@ -52,7 +59,7 @@ fn in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {
     out
 }
 
-fn key(bytes: &[u8]) {
+fn check_row_key(bytes: &[u8]) {
     if let Some(key) = RowKey::from_bytes(bytes) {
         assert_eq!(key.to_bytes(), bytes);
     }

@@ -21,11 +21,11 @@ pub(crate) fn check(bytes: &[u8]) {
     let plain = decode_http(payload.clone());
     match &plain {
         Ok(incoming) => check_decoded(incoming),
-        Err(refused) => check_error_response(refused),
+        Err(malformed) => check_error_response(malformed),
     }
     match decode_websocket(payload) {
         Ok(incoming) => check_decoded(&incoming),
-        Err(refused) => check_error_response(&refused),
+        Err(malformed) => check_error_response(&malformed),
     }
     let mut framed = vec![0];
     framed.extend_from_slice(bytes);
@@ -50,10 +50,10 @@ fn check_decoded(incoming: &Incoming) {
         incoming.uid.as_bytes().as_slice(),
         &message.instance_uid[..]
     );
-    let again = Bytes::from(message.encode_to_vec());
-    let once_more = decode_http(again.clone()).expect("a decoded message can be encoded");
-    assert_eq!(once_more.message.encode_to_vec(), again);
-    assert_eq!(once_more.requests_uid(), incoming.requests_uid());
+    let encoded = Bytes::from(message.encode_to_vec());
+    let decoded = decode_http(encoded.clone()).expect("a decoded message can be encoded");
+    assert_eq!(decoded.message.encode_to_vec(), encoded);
+    assert_eq!(decoded.requests_uid(), incoming.requests_uid());
     process_parts(message, incoming);
 }
 
@@ -74,8 +74,8 @@ fn process_parts(message: &wire::AgentToServer, incoming: &Incoming) {
     }
 }
 
-fn check_error_response(refused: &Malformed) {
-    let reply = &*refused.reply;
+fn check_error_response(malformed: &Malformed) {
+    let reply = &*malformed.reply;
     let error = reply
         .error_response
         .as_ref()

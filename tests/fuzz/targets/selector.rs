@@ -11,10 +11,10 @@ use ampora_raft::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
 
 /// Panics if a guarantee is violated.
 pub(crate) fn check(bytes: &[u8]) {
-    let text = text(bytes);
+    let text = valid_utf8_prefix(bytes);
     let mut lines = text.split('\n');
     let source = lines.next().unwrap_or_default();
-    let agent = agent(lines);
+    let agent = parse_agent(lines);
     let selector = match Selector::parse(source) {
         Ok(selector) => selector,
         Err(error) => {
@@ -27,11 +27,11 @@ pub(crate) fn check(bytes: &[u8]) {
         }
     };
     assert_eq!(&*selector.source, source);
-    let chosen = selector.matches(&agent);
+    let is_match = selector.matches(&agent);
 
-    let steps = Vec::<EncodedNode>::from(selector.expr().clone());
+    let nodes = Vec::<EncodedNode>::from(selector.expr().clone());
     assert_eq!(
-        Expr::try_from(steps).as_ref(),
+        Expr::try_from(nodes).as_ref(),
         Ok(selector.expr()),
         "{source:?}"
     );
@@ -40,22 +40,22 @@ pub(crate) fn check(bytes: &[u8]) {
     if printed.len() > SOURCE_BYTES_MAX {
         return;
     }
-    let again = Selector::parse(&printed).expect("a printed selector can be parsed");
+    let reparsed = Selector::parse(&printed).expect("a printed selector can be parsed");
     assert_eq!(
-        again.expr(),
+        reparsed.expr(),
         selector.expr(),
         "{source:?} is printed {printed:?}"
     );
-    assert_eq!(again.expr().to_string(), printed);
-    assert_eq!(again.matches(&agent), chosen);
-    if let Ok(not) = Selector::parse(&format!("!({source})")) {
-        let is_other = not.matches(&agent) != chosen;
-        // an unknown value must not match, regardless of the expression around it
-        assert!(is_other || agent.description.truncated && !chosen);
+    assert_eq!(reparsed.expr().to_string(), printed);
+    assert_eq!(reparsed.matches(&agent), is_match);
+    if let Ok(negated) = Selector::parse(&format!("!({source})")) {
+        let is_inverted = negated.matches(&agent) != is_match;
+        // a truncated description may lack the label, and then neither the selector nor its negation matches
+        assert!(is_inverted || agent.description.truncated && !is_match);
     }
 }
 
-fn agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
+fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
     let mut description = Description::default();
     let mut server_labels: Vec<(Arc<str>, Arc<str>)> = Vec::new();
     for line in lines {
@@ -102,7 +102,7 @@ fn label(key: &str, value: &str, scalar: bool) -> Label {
 }
 
 /// Returns the longest valid UTF-8 prefix.
-fn text(bytes: &[u8]) -> &str {
+fn valid_utf8_prefix(bytes: &[u8]) -> &str {
     let valid = match std::str::from_utf8(bytes) {
         Ok(text) => return text,
         Err(error) => error.valid_up_to(),

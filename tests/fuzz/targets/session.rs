@@ -5,7 +5,7 @@
 //! - Only allowed requests are sent.
 //! - No command or custom message is sent twice.
 //! - Every instruction finishes exactly once.
-//! - The session does not ask to be called again immediately forever.
+//! - The session never makes its caller busy-loop.
 
 use std::collections::BTreeSet;
 
@@ -23,9 +23,9 @@ use prost::Message;
 const UID: InstanceUid = InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
 const NEW_UID: InstanceUid = InstanceUid::from_u128(2);
 /// The only custom capability that operators use. Messages of the agent may announce others.
-const CUSTOM: &str = "x";
+const CUSTOM_CAPABILITY: &str = "x";
 /// Capability bits that affect the session.
-const BITS: [u64; 6] = [
+const CAPABILITY_BITS: [u64; 6] = [
     agent::ACCEPTS_REMOTE_CONFIG,
     agent::REPORTS_REMOTE_CONFIG,
     agent::ACCEPTS_RESTART_COMMAND,
@@ -37,15 +37,15 @@ const BITS: [u64; 6] = [
 /// Panics if a guarantee is violated.
 pub(crate) fn check(bytes: &[u8]) {
     let mut input = Input(bytes);
-    let mut run = Run::new(&mut input);
+    let mut harness = Harness::new(&mut input);
     while !input.0.is_empty() {
-        run.step(&mut input);
-        run.settle();
+        harness.step(&mut input);
+        harness.send_due_messages();
     }
-    run.end();
+    harness.finish();
 }
 
-/// Input bytes that are consumed from the front. After the end, they are zero.
+/// Input bytes that are consumed from the front. Reading a byte past the end returns zero.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -60,7 +60,7 @@ impl<'a> Input<'a> {
     }
 
     /// Returns up to 255 bytes.
-    fn piece(&mut self) -> &'a [u8] {
+    fn short_slice(&mut self) -> &'a [u8] {
         let count = usize::from(self.byte());
         self.take(count)
     }
@@ -69,14 +69,15 @@ impl<'a> Input<'a> {
         [self.byte() % 4; 32]
     }
 
-    fn bits(&mut self) -> u64 {
+    fn capabilities(&mut self) -> u64 {
         let chosen = self.byte();
-        let set = |(place, bit): (usize, &u64)| if chosen >> place & 1 == 0 { *bit } else { 0 };
-        agent::REPORTS_STATUS | BITS.iter().enumerate().map(set).sum::<u64>()
+        let set =
+            |(position, bit): (usize, &u64)| if chosen >> position & 1 == 0 { *bit } else { 0 };
+        agent::REPORTS_STATUS | CAPABILITY_BITS.iter().enumerate().map(set).sum::<u64>()
     }
 }
 
-struct Run {
+struct Harness {
     session: Session,
     now_ms: u64,
     connection: ConnectionKey,
@@ -86,43 +87,43 @@ struct Run {
     last_connection: ConnectionKey,
     owned: bool,
     desired: Option<[u8; 32]>,
-    delivers: bool,
-    budget: bool,
+    writes_succeed: bool,
+    full_state_budget: bool,
     sequence: u64,
-    last: Vec<u8>,
-    tokens: u64,
+    last_message: Vec<u8>,
+    instruction_count: u64,
     /// Accepted instructions that have not finished.
-    open: BTreeSet<InstructionId>,
+    unfinished: BTreeSet<InstructionId>,
     /// Restarts and custom messages that were sent.
     sent: BTreeSet<InstructionId>,
     /// The custom message that was sent last.
-    newest: InstructionId,
+    last_custom_id: InstructionId,
     /// The custom capabilities that the agent has announced.
     announced: Vec<String>,
 }
 
-impl Run {
+impl Harness {
     fn new(input: &mut Input<'_>) -> Self {
-        let shape = input.byte();
-        let known = StoredState {
-            known: shape & 1 != 0,
-            last_sequence: (shape & 2 != 0).then_some(u64::from(shape)),
-            capabilities: input.bits(),
-            has_description: shape & 4 != 0,
-            reported_hash: (shape & 8 != 0).then(|| Bytes::copy_from_slice(input.piece())),
-            status: wire::RemoteConfigStatuses::try_from(i32::from(shape >> 6)).unwrap_or_default(),
-            failed_hash: (shape & 16 != 0).then(|| input.hash()),
-            sent_hash: (shape & 32 != 0).then(|| input.hash()),
-            custom_capabilities: (shape & 4 != 0)
-                .then(|| CUSTOM.to_owned())
+        let flags = input.byte();
+        let stored = StoredState {
+            known: flags & 1 != 0,
+            last_sequence: (flags & 2 != 0).then_some(u64::from(flags)),
+            capabilities: input.capabilities(),
+            has_description: flags & 4 != 0,
+            reported_hash: (flags & 8 != 0).then(|| Bytes::copy_from_slice(input.short_slice())),
+            status: wire::RemoteConfigStatuses::try_from(i32::from(flags >> 6)).unwrap_or_default(),
+            failed_hash: (flags & 16 != 0).then(|| input.hash()),
+            sent_hash: (flags & 32 != 0).then(|| input.hash()),
+            custom_capabilities: (flags & 4 != 0)
+                .then(|| CUSTOM_CAPABILITY.to_owned())
                 .into_iter()
                 .collect(),
             has_more_custom_capabilities: false,
-            unhealthy: (shape & 64 != 0).then(|| "still unhealthy".to_owned()),
+            unhealthy: (flags & 64 != 0).then(|| "still unhealthy".to_owned()),
         };
-        let announced = known.custom_capabilities.clone();
+        let announced = stored.custom_capabilities.clone();
         Self {
-            session: Session::new(UID, &known),
+            session: Session::new(UID, &stored),
             now_ms: 1_000_000,
             connection: ConnectionKey(1),
             transport: Transport::WebSocket,
@@ -130,26 +131,26 @@ impl Run {
             last_connection: ConnectionKey(0),
             owned: false,
             desired: None,
-            delivers: true,
-            budget: true,
+            writes_succeed: true,
+            full_state_budget: true,
             sequence: 0,
-            last: Vec::new(),
-            tokens: 0,
-            open: BTreeSet::new(),
+            last_message: Vec::new(),
+            instruction_count: 0,
+            unfinished: BTreeSet::new(),
             sent: BTreeSet::new(),
-            newest: InstructionId(0),
+            last_custom_id: InstructionId(0),
             announced,
         }
     }
 
     fn step(&mut self, input: &mut Input<'_>) {
         match input.byte() % 21 {
-            0 => self.receive_bytes(input.piece().to_vec(), None),
+            0 => self.receive_bytes(input.short_slice().to_vec(), None),
             1..=4 => {
                 let message = self.message(input);
                 self.receive_bytes(message, None);
             }
-            5 => self.receive_bytes(self.last.clone(), None),
+            5 => self.receive_bytes(self.last_message.clone(), None),
             6 => {
                 let message = self.message(input);
                 self.receive_bytes(message, Some(NEW_UID));
@@ -175,84 +176,84 @@ impl Run {
                 self.session.set_owned(self.owned);
             }
             13 => {
-                let token = self.token();
-                if self.session.restart(token).is_ok() {
-                    self.open.insert(token);
+                let id = self.next_id();
+                if self.session.restart(id).is_ok() {
+                    self.unfinished.insert(id);
                 }
             }
             14 => {
-                let token = self.token();
-                if self.session.push_config(token).is_ok() {
-                    self.open.insert(token);
+                let id = self.next_id();
+                if self.session.push_config(id).is_ok() {
+                    self.unfinished.insert(id);
                 }
             }
             15 => {
-                let token = InstructionId(u64::from(input.byte()));
-                if self.session.cancel(token) {
-                    assert!(!self.sent.contains(&token), "a sent command was cancelled");
-                    assert!(self.open.remove(&token), "{token:?} was not open");
+                let id = InstructionId(u64::from(input.byte()));
+                if self.session.cancel(id) {
+                    assert!(!self.sent.contains(&id), "a sent command was cancelled");
+                    assert!(self.unfinished.remove(&id), "{id:?} was not open");
                 }
             }
             16 => self.session.offer_discarded(input.hash()),
             17 => self.session.request_full_state(),
             18 => {
-                let shape = input.byte();
-                (self.delivers, self.budget) = (shape & 1 == 0, shape & 2 == 0);
+                let flags = input.byte();
+                (self.writes_succeed, self.full_state_budget) = (flags & 1 == 0, flags & 2 == 0);
             }
-            19 => self.custom_message(input.piece()),
+            19 => self.custom_message(input.short_slice()),
             _ => self.advance_time(u64::from(input.byte()) * 1_000),
         }
     }
 
     fn custom_message(&mut self, data: &[u8]) {
-        let token = self.token();
+        let id = self.next_id();
         let message = wire::CustomMessage {
-            capability: CUSTOM.to_owned(),
+            capability: CUSTOM_CAPABILITY.to_owned(),
             data: Bytes::copy_from_slice(data),
             ..Default::default()
         };
         let can_queue = self.session.can_queue_message();
-        let taken = self.session.custom_message(token, message);
-        let announced = self.announced.iter().any(|name| name == CUSTOM);
-        assert_eq!(taken.is_ok(), can_queue && announced, "{taken:?}");
-        self.open.extend(taken.map(|()| token));
+        let result = self.session.custom_message(id, message);
+        let announced = self.announced.iter().any(|name| name == CUSTOM_CAPABILITY);
+        assert_eq!(result.is_ok(), can_queue && announced, "{result:?}");
+        self.unfinished.extend(result.map(|()| id));
     }
 
-    fn token(&mut self) -> InstructionId {
-        self.tokens += 1;
-        InstructionId(self.tokens)
+    fn next_id(&mut self) -> InstructionId {
+        self.instruction_count += 1;
+        InstructionId(self.instruction_count)
     }
 
     fn message(&mut self, input: &mut Input<'_>) -> Vec<u8> {
-        let shape = input.byte();
+        let flags = input.byte();
         let mut message = wire::AgentToServer {
             instance_uid: Bytes::copy_from_slice(UID.as_bytes()),
             sequence_num: self.sequence,
-            capabilities: input.bits(),
+            capabilities: input.capabilities(),
             ..Default::default()
         };
-        message.agent_description = (shape & 1 != 0).then(Default::default);
-        message.health = (shape & 2 != 0).then(|| wire::ComponentHealth {
-            healthy: shape & 4 != 0,
+        message.agent_description = (flags & 1 != 0).then(Default::default);
+        message.health = (flags & 2 != 0).then(|| wire::ComponentHealth {
+            healthy: flags & 4 != 0,
             ..Default::default()
         });
-        message.remote_config_status = (shape & 8 != 0).then(|| wire::RemoteConfigStatus {
+        message.remote_config_status = (flags & 8 != 0).then(|| wire::RemoteConfigStatus {
             last_remote_config_hash: Bytes::copy_from_slice(&input.hash()),
             status: i32::from(input.byte() % 5),
-            error_message: String::from_utf8_lossy(input.piece()).into_owned(),
+            error_message: String::from_utf8_lossy(input.short_slice()).into_owned(),
         });
-        message.available_components = (shape & 16 != 0).then(|| wire::AvailableComponents {
+        message.available_components = (flags & 16 != 0).then(|| wire::AvailableComponents {
             hash: Bytes::copy_from_slice(&input.hash()),
             ..Default::default()
         });
-        message.custom_capabilities = (shape & 0x60 == 0x20).then(|| wire::CustomCapabilities {
-            capabilities: (shape & 1 != 0)
-                .then(|| CUSTOM.to_owned())
+        message.custom_capabilities = (flags & 0x60 == 0x20).then(|| wire::CustomCapabilities {
+            capabilities: (flags & 1 != 0)
+                .then(|| CUSTOM_CAPABILITY.to_owned())
                 .into_iter()
                 .collect(),
         });
-        message.agent_disconnect = (shape & 0x60 == 0x60).then_some(wire::AgentDisconnect {});
-        if shape & 0x80 != 0 {
+        message.agent_disconnect = (flags & 0x60 == 0x60).then_some(wire::AgentDisconnect {});
+        if flags & 0x80 != 0 {
             message.sequence_num = u64::from(input.byte());
         }
         message.encode_to_vec()
@@ -265,39 +266,39 @@ impl Run {
         let uid = incoming.message.instance_uid.clone();
         self.sequence = incoming.message.sequence_num.wrapping_add(1);
         let goodbye = incoming.message.agent_disconnect.is_some();
-        let budget = self.budget;
+        let full_state_budget = self.full_state_budget;
         (self.last_transport, self.last_connection) = (self.transport, self.connection);
-        let handled = self.session.handle_message(
+        let outcome = self.session.handle_message(
             incoming,
             &mut MessageContext {
                 now_ms: self.now_ms,
                 connection: self.connection,
                 transport: self.transport,
                 new_uid,
-                full_state_allowed: &mut || budget,
+                full_state_allowed: &mut || full_state_budget,
                 components_known: &|_| false,
             },
         );
         assert_eq!(self.session.connection().is_none(), goodbye);
-        if self.last == bytes && handled.report.is_some() {
+        if self.last_message == bytes && outcome.report.is_some() {
             let last = self.session.last_sequence();
             panic!(
                 "a repeated message resulted in a report: {:?} at {last:?}",
-                handled.report
+                outcome.report
             );
         }
-        self.last = bytes;
-        let report = handled.report.as_ref();
+        self.last_message = bytes;
+        let report = outcome.report.as_ref();
         if let Some(custom) = report.and_then(|report| report.custom_capabilities.as_ref()) {
             self.announced.clone_from(&custom.capabilities);
         }
-        self.check_reply(&handled, &uid, new_uid);
-        self.check_and_send(&handled.reply);
-        self.check_events(handled.events);
+        self.check_reply(&outcome, &uid, new_uid);
+        self.check_and_send(&outcome.reply);
+        self.check_events(outcome.events);
     }
 
-    fn check_reply(&self, handled: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
-        let message = &handled.reply.message;
+    fn check_reply(&self, outcome: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
+        let message = &outcome.reply.message;
         assert_eq!(
             (&message.instance_uid, message.capabilities),
             (uid, server::ANNOUNCED)
@@ -313,8 +314,8 @@ impl Run {
             wire::ServerToAgent::decode(encoded.slice(1..)).as_ref(),
             Ok(message)
         );
-        if handled.events.contains(&SessionEvent::FullStateRequested) {
-            assert!(self.budget && message.flags & 0x1 != 0);
+        if outcome.events.contains(&SessionEvent::FullStateRequested) {
+            assert!(self.full_state_budget && message.flags & 0x1 != 0);
         }
     }
 
@@ -331,34 +332,37 @@ impl Run {
             assert!(self.owned && self.session.connection().is_some());
             assert!(supports(agent::ACCEPTS_RESTART_COMMAND));
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
-            let [token] = outgoing.marks[..] else {
-                panic!("one command, one token: {outgoing:?}");
+            let [id] = outgoing.marks[..] else {
+                panic!("a command should have exactly one instruction ID: {outgoing:?}");
             };
-            assert!(self.sent.insert(token), "a command was sent twice");
+            assert!(self.sent.insert(id), "a command was sent twice");
         }
         if let Some(custom) = &outgoing.message.custom_message {
             assert!(self.owned && self.session.connection().is_some());
             assert!(outgoing.message.command.is_none());
             assert!(self.announced.contains(&custom.capability));
-            let token = *outgoing.marks.first().expect("a message has a token");
+            let id = *outgoing
+                .marks
+                .first()
+                .expect("the message should have an ID");
             assert!(
-                self.sent.insert(token) && token > self.newest,
+                self.sent.insert(id) && id > self.last_custom_id,
                 "a message was sent twice or out of order"
             );
-            self.newest = token;
+            self.last_custom_id = id;
         }
         assert!(
-            outgoing.marks.iter().all(|token| self.open.contains(token)),
+            outgoing.marks.iter().all(|id| self.unfinished.contains(id)),
             "{outgoing:?}"
         );
-        if self.delivers {
+        if self.writes_succeed {
             self.session
                 .written(outgoing.offer, &outgoing.marks, self.now_ms);
         }
     }
 
     /// Sends everything that is due, and checks that nothing is due afterwards.
-    fn settle(&mut self) {
+    fn send_due_messages(&mut self) {
         for _ in 0..2 * OUTSTANDING_MAX + 2 {
             self.advance_time(0);
             let Some(outgoing) = self.session.next_push(self.now_ms) else {
@@ -383,38 +387,38 @@ impl Run {
 
     fn check_events(&mut self, events: Vec<SessionEvent>) {
         for event in events {
-            let token = match event {
+            let id = match event {
                 SessionEvent::GapSeen
                 | SessionEvent::FullStateRequested
                 | SessionEvent::ComponentsRequested => continue,
-                SessionEvent::RestartConfirmed(token)
-                | SessionEvent::MessageWritten(token)
-                | SessionEvent::MessageLost(token) => {
-                    assert!(self.sent.contains(&token), "the message was never sent");
-                    token
+                SessionEvent::RestartConfirmed(id)
+                | SessionEvent::MessageWritten(id)
+                | SessionEvent::MessageLost(id) => {
+                    assert!(self.sent.contains(&id), "the message was never sent");
+                    id
                 }
-                SessionEvent::RestartTimedOut(token)
-                | SessionEvent::RestartUnconfirmed(token)
-                | SessionEvent::PushSucceeded(token)
-                | SessionEvent::PushFailed(token, _)
-                | SessionEvent::PushUnconfirmed(token)
-                | SessionEvent::PushUnassigned(token)
-                | SessionEvent::Unsupported(token) => token,
+                SessionEvent::RestartTimedOut(id)
+                | SessionEvent::RestartUnconfirmed(id)
+                | SessionEvent::PushSucceeded(id)
+                | SessionEvent::PushFailed(id, _)
+                | SessionEvent::PushUnconfirmed(id)
+                | SessionEvent::PushUnassigned(id)
+                | SessionEvent::Unsupported(id) => id,
             };
-            assert!(self.open.remove(&token), "{token:?} finished twice");
+            assert!(self.unfinished.remove(&id), "{id:?} finished twice");
         }
     }
 
     /// Finishes all instructions: sent ones by their timeout, the others by cancelling them.
-    fn end(&mut self) {
+    fn finish(&mut self) {
         self.session.set_owned(false);
         self.session.connection_lost(self.last_connection);
         self.advance_time(1_000_000);
-        for token in std::mem::take(&mut self.open) {
-            assert!(!self.sent.contains(&token), "{token:?} never finished");
+        for id in std::mem::take(&mut self.unfinished) {
+            assert!(!self.sent.contains(&id), "{id:?} never finished");
             assert!(
-                self.session.cancel(token),
-                "{token:?} is neither open nor finished"
+                self.session.cancel(id),
+                "{id:?} is neither open nor finished"
             );
         }
         self.advance_time(0);

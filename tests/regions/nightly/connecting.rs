@@ -1,4 +1,5 @@
-//! Invitations: `regions invite` and `regions add`, bad tokens, name clashes, and disconnecting.
+//! Tests connecting clusters with `regions invite` and `regions add`, including invalid tokens, name clashes, and
+//! disconnecting.
 
 use crate::regions::*;
 
@@ -9,10 +10,10 @@ fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
         Cluster::of_one(),
         Cluster::one_with(&["cluster.name=ap"]),
     );
-    let old = invite(&eu, &json!({"name": "ap", "ttl_seconds": 1}));
+    let expiring = invite(&eu, &json!({"name": "ap", "ttl_seconds": 1}));
     let replaced = invite(&eu, &json!({"name": "us"}));
     let token = eu.run(1, &["regions", "invite", "us", "-o", "name"]);
-    mistakes_are_refused([&eu, &us, &ap], &token, &replaced);
+    check_mistakes_are_refused([&eu, &us, &ap], &token, &replaced);
 
     // None of these attempts has spent the token.
     std::fs::write(us.home_of(1).join("eu.token"), &token).unwrap();
@@ -42,7 +43,7 @@ fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
     eu.until(1, "/regions/invitations", "the expiry", |list| {
         (column(list, "/state") == ["expired", "accepted"]).then_some(())
     });
-    assert_refused(add(&ap, "eu", &old), "invitation_refused", "expired");
+    assert_refused(add(&ap, "eu", &expiring), "invitation_refused", "expired");
 
     assert_eq!(
         eu.run(1, &["regions", "remove", "us"]),
@@ -60,10 +61,10 @@ fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
     assert_refused(get(&us, "/agents?region=eu"), "region_not_found", "eu");
 }
 
-fn mistakes_are_refused([eu, us, ap]: [&Cluster; 3], token: &str, replaced: &str) {
-    let join = eu.join_token(1, &json!({}));
+fn check_mistakes_are_refused([eu, us, ap]: [&Cluster; 3], token: &str, replaced: &str) {
+    let join_token = eu.join_token(1, &json!({}));
     assert_refused(
-        add(us, "eu", &join),
+        add(us, "eu", &join_token),
         "validation_failed",
         "begins with `ampr_`",
     );
@@ -90,7 +91,7 @@ fn mistakes_are_refused([eu, us, ap]: [&Cluster; 3], token: &str, replaced: &str
         "both be named ap",
     );
     assert_refused(add(us, "all", token), "validation_failed", "reserved");
-    let disguised = json!({"name": "eu", "token": join.replace("ampj_", "ampr_")});
+    let disguised = json!({"name": "eu", "token": join_token.replace("ampj_", "ampr_")});
     assert_refused(
         us.post(1, "/regions", &disguised),
         "region_unreachable",

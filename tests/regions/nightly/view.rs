@@ -1,4 +1,4 @@
-//! Merged lists, counts and events of three clusters that are connected in a ring.
+//! Tests that lists, counts and events are merged across regions, using three clusters that are connected in a ring.
 
 use crate::cluster::events::Events;
 use crate::regions::*;
@@ -23,7 +23,7 @@ fn read_pages(cluster: &Cluster, path: &str, pointer: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
+fn a_cluster_merges_its_regions_and_reports_unreachable_ones() {
     let (mut eu, us, ap) = (
         Cluster::one_with(&[&format!(
             "peer.listen=127.0.0.1:{}",
@@ -57,7 +57,7 @@ fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
             .contains("hunter2")
     });
     assert_eq!(sees_secret, [true, false]);
-    lists_are_merged(&us);
+    check_lists_are_merged(&us);
     let uid = connected[0][0].uid;
     assert_eq!(
         get(&us, &format!("/agents/{uid}?region=*")).1["region"],
@@ -87,12 +87,12 @@ fn a_cluster_shows_its_regions_and_names_those_that_are_away() {
         "groups delete idle --region eu",
         "not a parameter of this call",
     );
-    events_are_merged_and_resumed(&eu, &us);
+    check_events_are_merged_and_resumed(&eu, &us);
 
-    an_outage_is_named(&mut eu, &us);
+    check_outage_is_reported(&mut eu, &us);
 }
 
-fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
+fn check_outage_is_reported(eu: &mut Cluster, us: &Cluster) {
     let mut events = Events::open(us.node(1), &us.node(1).token, "group.*&region=*", "");
     eu.kill(1);
     let groups = us.get(1, "/groups?region=*");
@@ -114,7 +114,7 @@ fn an_outage_is_named(eu: &mut Cluster, us: &Cluster) {
     });
 }
 
-fn lists_are_merged(us: &Cluster) {
+fn check_lists_are_merged(us: &Cluster) {
     let mut sorted = ["a@eu", "aa@us", "ab@eu", "b@us", "c@eu"];
     assert_eq!(
         read_pages(us, "/agents?region=*&sort=conf", "/labels/conf"),
@@ -157,10 +157,10 @@ fn lists_are_merged(us: &Cluster) {
     );
 }
 
-fn events_are_merged_and_resumed(eu: &Cluster, us: &Cluster) {
+fn check_events_are_merged_and_resumed(eu: &Cluster, us: &Cluster) {
     let open =
         |last_id: &str| Events::open(us.node(1), &us.node(1).token, "group.*&region=*", last_id);
-    // The names in an id are sorted, so this is the first id with both positions.
+    // An event ID holds one position for each region, sorted by name. Find the first ID that has both.
     let mut events = open("");
     let line =
         std::iter::repeat_with(|| events.skip_to("id: eu~")).find(|line| line.contains("~us~"));

@@ -14,8 +14,8 @@ use super::{Cluster, TIMEOUT};
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl Cluster {
-    /// Makes a change. Repeats it with the same idempotency key while its outcome is unknown, because a busy machine
-    /// may still be electing a leader.
+    /// Sends a request that changes state. Repeats it with the same idempotency key while its outcome is unknown,
+    /// because a busy machine may still be electing a leader.
     #[expect(
         clippy::disallowed_methods,
         reason = "a call may take long, so the limit needs a real clock"
@@ -47,8 +47,8 @@ impl Cluster {
         assert!(matches!(status, 200 | 201), "{response}");
     }
 
-    /// Creates a version of the configuration `label` and assigns it to all agents with that label at once. Returns
-    /// its hash.
+    /// Creates a version of the configuration `label` and assigns it to all agents with the label `conf=<label>` at
+    /// once. Returns its hash.
     pub(crate) fn assign(&self, slot: u64, label: &str, text: &str) -> String {
         self.assign_to(slot, label, &format!("conf={label}"), text)
     }
@@ -69,7 +69,10 @@ impl Cluster {
         let path = format!("/groups/{name}");
         let (status, response) = self.change(slot, Method::PUT, &path, &body);
         assert!(matches!(status, 200 | 201), "{status}: {response}");
-        created["hash"].as_str().expect("a hash").to_owned()
+        created["hash"]
+            .as_str()
+            .expect("the hash should be a string")
+            .to_owned()
     }
 
     /// Repeats the creation of a group until it succeeds.

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use super::Cluster;
 
 impl Cluster {
-    /// Copies the data directory of a running node at one moment.
+    /// Copies the data directory of a running node. The node is paused meanwhile, so that the copy is consistent.
     pub(crate) fn snapshot(&self, slot: u64) -> PathBuf {
         let copy = self.home_of(slot).join("copy");
         self.node(slot).signal(Signal::SIGSTOP);
@@ -19,20 +19,24 @@ impl Cluster {
     /// Replaces the data directory of a stopped node by a copy.
     pub(crate) fn restore_disk(&self, slot: u64, copy: &Path) {
         let data = self.home_of(slot).join("data");
-        std::fs::remove_dir_all(&data).expect("it can be removed");
-        std::fs::rename(copy, data).expect("the copy can be moved");
+        std::fs::remove_dir_all(&data).expect("the data directory should be removable");
+        std::fs::rename(copy, data).expect("the copy should be movable");
     }
 }
 
 fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("a directory");
-    for entry in std::fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
+    std::fs::create_dir_all(to).expect("the directory should be created");
+    for entry in std::fs::read_dir(from).expect("the directory should be readable") {
+        let entry = entry.expect("the entry should be readable");
         let to = to.join(entry.file_name());
-        if entry.file_type().expect("a type").is_dir() {
+        if entry
+            .file_type()
+            .expect("the file type should be readable")
+            .is_dir()
+        {
             copy_dir(&entry.path(), &to);
         } else {
-            std::fs::copy(entry.path(), to).expect("the file can be copied");
+            std::fs::copy(entry.path(), to).expect("the file should be copied");
         }
     }
 }

@@ -23,15 +23,15 @@ use crate::support::{self, Node, eventually};
 /// Time limit for conditions that normally take a moment, generous enough for a very busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time limit for a call. A proposal waits up to ten seconds for its outcome.
-const CALL_WITHIN: Duration = Duration::from_secs(25);
+/// Time limit for a REST request. A write waits up to ten seconds for its outcome in the Raft log.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A cluster of real processes.
 ///
 /// Tests address a node by its *slot*: the number of its directory and its loopback address. Node IDs follow the order
 /// of joining, so they equal the slots if the nodes are started in order.
 pub(crate) struct Cluster {
-    // must be dropped before the directory, because a failed test prints the logs of the nodes
+    // Declared before `home` so that it is dropped first, because a failed test prints the logs of the nodes
     nodes: BTreeMap<u64, Node>,
     home: TempDir,
     /// The flags of each node except its addresses. They never change.
@@ -58,7 +58,7 @@ impl Drop for LastResponse {
 /// The addresses of a node.
 pub(crate) struct NodeAddresses {
     slot: u64,
-    sets: [String; 2],
+    settings: [String; 2],
 }
 
 /// Returns each node's role and liveness from a response to `GET /cluster`.
@@ -100,19 +100,19 @@ impl Cluster {
     fn create(settings: &[&str], net: Option<Net>) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread();
         let mut cluster = Self {
-            home: tempfile::tempdir().expect("a directory"),
+            home: tempfile::tempdir().expect("the directory should be created"),
             nodes: BTreeMap::new(),
             flags: BTreeMap::new(),
-            settings: settings.iter().map(|set| (*set).to_owned()).collect(),
+            settings: settings.iter().map(|&line| line.to_owned()).collect(),
             net,
-            runtime: { runtime }.enable_all().build().expect("a runtime"),
+            runtime: { runtime }.enable_all().build().expect("should start"),
             client: reqwest::Client::builder()
                 .no_proxy()
-                .timeout(CALL_WITHIN)
+                .timeout(REQUEST_TIMEOUT)
                 // nodes close connections that are idle for longer
                 .pool_idle_timeout(Duration::from_secs(5))
                 .build()
-                .expect("a client"),
+                .expect("the client should build"),
         };
         cluster.start(1, &[]);
         cluster
@@ -141,7 +141,7 @@ impl Cluster {
 
     pub(crate) fn home_of(&self, slot: u64) -> PathBuf {
         let home = self.home.path().join(slot.to_string());
-        std::fs::create_dir_all(&home).expect("a directory");
+        std::fs::create_dir_all(&home).expect("the directory should be created");
         home
     }
 
@@ -149,15 +149,15 @@ impl Cluster {
         let listeners = ["opamp", "admin", "peer"];
         let listeners = listeners.map(|listener| format!("{listener}.listen=127.0.0.{slot}:0"));
         let net = self.net.as_ref().map(|net| net.settings(slot));
-        let sets = listeners.into_iter().chain(net.into_iter().flatten());
-        let sets = sets.chain(self.settings.iter().cloned());
-        let sets = sets.flat_map(|set| ["--set".to_owned(), set]);
-        sets.chain(flags.iter().cloned()).collect()
+        let settings = listeners.into_iter().chain(net.into_iter().flatten());
+        let settings = settings.chain(self.settings.iter().cloned());
+        let settings = settings.flat_map(|setting| ["--set".to_owned(), setting]);
+        settings.chain(flags.iter().cloned()).collect()
     }
 
     /// Returns the network between the nodes.
     pub(crate) fn net(&self) -> &Net {
-        self.net.as_ref().expect("the cluster has a network")
+        self.net.as_ref().expect("the network should exist")
     }
 
     /// Returns all arguments of a node that was started before.
@@ -213,7 +213,7 @@ impl Cluster {
         });
         let starting: Vec<_> = starting.collect();
         for started in starting {
-            let (slot, node) = started.join().expect("the node starts");
+            let (slot, node) = started.join().expect("the node should start");
             self.nodes.insert(slot, node);
         }
     }
@@ -224,7 +224,7 @@ impl Cluster {
         let admin = node.admin_url.trim_start_matches("http://");
         let addresses = NodeAddresses {
             slot,
-            sets: [
+            settings: [
                 format!("opamp.listen={}", node.opamp_addr),
                 format!("admin.listen={admin}"),
             ],
@@ -238,9 +238,9 @@ impl Cluster {
         let flags = self
             .flags
             .get_mut(&addresses.slot)
-            .expect("the node was started before");
-        for set in &addresses.sets {
-            flags.extend(["--set".to_owned(), set.clone()]);
+            .expect("the node should have been started before");
+        for setting in &addresses.settings {
+            flags.extend(["--set".to_owned(), setting.clone()]);
         }
         self.start_again(addresses.slot);
     }
@@ -253,7 +253,7 @@ impl Cluster {
             .args(["serve", "--data-dir", "data"])
             .args(self.args(slot, &flags))
             .output()
-            .expect("the binary runs");
+            .expect("the binary should run");
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status, printed)
     }
@@ -265,7 +265,7 @@ impl Cluster {
     pub(crate) fn kill(&mut self, slot: u64) {
         self.nodes
             .remove(&slot)
-            .expect("the node is running")
+            .expect("the node should be running")
             .kill();
     }
 
@@ -273,14 +273,17 @@ impl Cluster {
         let ended = self
             .nodes
             .remove(&slot)
-            .expect("the node is running")
+            .expect("the node should be running")
             .stop();
         assert!(ended.success(), "{ended}");
     }
 
     /// Waits until a node has ended by itself. Returns its exit status and its log.
     pub(crate) fn wait_for_exit(&mut self, slot: u64) -> (ExitStatus, String) {
-        let mut node = self.nodes.remove(&slot).expect("the node is running");
+        let mut node = self
+            .nodes
+            .remove(&slot)
+            .expect("the node should be running");
         let status = node.ended();
         (status, node.log())
     }
@@ -351,14 +354,14 @@ impl Cluster {
     pub(crate) fn metric(&self, slot: u64, name: &str) -> f64 {
         let url = format!("{}/metrics", self.url(slot));
         let text = self.runtime.block_on(async {
-            let response = self.client.get(url).send().await.expect("an answer");
-            response.text().await.expect("text")
+            let response = self.client.get(url).send().await.expect("should respond");
+            response.text().await.expect("the body should be text")
         });
         let line = text.lines().find_map(|line| {
             let rest = line.strip_prefix(name)?;
             rest.strip_prefix(' ')
         });
-        line.map_or(0.0, |value| value.parse().expect("a number"))
+        line.map_or(0.0, |value| value.parse().expect("should be a number"))
     }
 
     pub(crate) fn get(&self, slot: u64, path: &str) -> Value {
@@ -417,10 +420,10 @@ impl Cluster {
     pub(crate) fn wait_for_three_voters(&self, slot: u64) {
         self.until(slot, "/cluster", "three live voters", |view| {
             let roles = roles(view);
-            let votes = roles
+            let voters = roles
                 .values()
                 .filter(|(role, live)| role == "voter" && *live);
-            (votes.count() == 3 && view["quorum"] == true).then_some(())
+            (voters.count() == 3 && view["quorum"] == true).then_some(())
         });
     }
 
@@ -431,20 +434,25 @@ impl Cluster {
             leader = view["leader_id"].as_u64();
             leader.map(drop)
         });
-        leader.expect("found")
+        leader.expect("a leader should have been found")
     }
 
     /// Returns a running node other than `excluded`.
     pub(crate) fn other_node(&self, excluded: u64) -> u64 {
         let mut slots = self.nodes.keys().copied();
-        slots.find(|slot| *slot != excluded).expect("another node")
+        slots
+            .find(|slot| *slot != excluded)
+            .expect("another node should be running")
     }
 
     /// Creates a join token.
     pub(crate) fn join_token(&self, slot: u64, body: &Value) -> String {
         let (status, created) = self.post(slot, "/cluster/join-tokens", body);
         assert_eq!(status, 201, "{created}");
-        created["token"].as_str().expect("a text").to_owned()
+        created["token"]
+            .as_str()
+            .expect("should be a string")
+            .to_owned()
     }
 
     /// Runs a command. Returns whether it succeeded, its output and its error output.
@@ -455,7 +463,7 @@ impl Cluster {
             .args(args)
             .args(["--url", &self.url(slot), "--token", &self.node(slot).token])
             .output()
-            .expect("the binary runs");
+            .expect("the binary should run");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (
             output.status.success(),

@@ -36,19 +36,21 @@ rm -rf "$1" || { sleep 0.5; rm -rf "$1"; }
 "#;
 
 /// Creates a directory that belongs to the account of the servers.
-pub(super) fn create(what: &str) -> PathBuf {
+pub(super) fn create(prefix: &str) -> PathBuf {
     static ROOT: OnceLock<PathBuf> = OnceLock::new();
     let root = ROOT.get_or_init(|| {
         let root = tempfile::Builder::new().prefix("ampora-pg-").tempdir();
-        let root = root.expect("a directory").keep();
+        let root = root.expect("the directory should be created").keep();
         // other users may enter the directory but not list it
-        fs::set_permissions(&root, PermissionsExt::from_mode(0o711)).expect("a mode");
+        fs::set_permissions(&root, PermissionsExt::from_mode(0o711))
+            .expect("the permissions should be set");
         spawn_cleanup(&root);
         root
     });
-    let dir = tempfile::Builder::new().prefix(what).tempdir_in(root);
-    let dir = dir.expect("a directory").keep();
-    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).expect("a mode");
+    let dir = tempfile::Builder::new().prefix(prefix).tempdir_in(root);
+    let dir = dir.expect("the directory should be created").keep();
+    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755))
+        .expect("the permissions should be set");
     Account::get().set_owner(&dir);
     dir
 }
@@ -67,7 +69,7 @@ fn spawn_cleanup(root: &Path) {
         .process_group(0);
     // keeps the standard input open
     static CLEANUP: OnceLock<Child> = OnceLock::new();
-    drop(CLEANUP.set(cleanup.spawn().expect("a shell")));
+    drop(CLEANUP.set(cleanup.spawn().expect("the cleanup shell should start")));
 }
 
 /// The account under which servers run. Postgres refuses to run as root.
@@ -93,10 +95,13 @@ impl Account {
             if !rustix::process::getuid().is_root() {
                 return Self::Current;
             }
-            let users = fs::read_to_string("/etc/passwd").expect("the users");
+            let users = fs::read_to_string("/etc/passwd").expect("/etc/passwd should be readable");
             let line = users.lines().find(|line| line.starts_with("postgres:"));
-            let fields: Vec<&str> = line.expect("the user postgres").split(':').collect();
-            let number = |at: usize| fields[at].parse().expect("a number");
+            let fields: Vec<&str> = line
+                .expect("the user postgres should exist")
+                .split(':')
+                .collect();
+            let number = |at: usize| fields[at].parse().expect("the ID should be a number");
             Self::Postgres {
                 uid: number(2),
                 gid: number(3),
@@ -108,10 +113,11 @@ impl Account {
     /// mode.
     pub(super) fn set_owner(&self, path: &Path) {
         if path.is_file() {
-            fs::set_permissions(path, PermissionsExt::from_mode(0o600)).expect("a mode");
+            fs::set_permissions(path, PermissionsExt::from_mode(0o600))
+                .expect("the permissions should be set");
         }
         if let Self::Postgres { uid, gid } = self {
-            chown(path, Some(*uid), Some(*gid)).expect("the rights of root");
+            chown(path, Some(*uid), Some(*gid)).expect("root should be able to change the owner");
         }
     }
 
@@ -130,7 +136,7 @@ impl Account {
                 command
             }
         };
-        // otherwise a server loads libpq of the system, which may have another version
+        // Without `LD_LIBRARY_PATH`, a server would load the system's libpq, which may have another version
         let libraries = program.parent().map(|programs| programs.join("../lib"));
         command
             .env_clear()
@@ -160,16 +166,16 @@ impl Programs {
                 .ancestors()
                 .map(|dir| dir.join("tests/postgres/servers.sh"))
                 .find(|script| script.is_file());
-            let output = Command::new(script.expect("the script")).output();
-            let output = output.expect("the script runs");
+            let output = Command::new(script.expect("servers.sh should exist")).output();
+            let output = output.expect("the script should run");
             let printed = String::from_utf8_lossy(&output.stderr);
             drop(write!(std::io::stderr(), "{printed}"));
             assert!(output.status.success(), "{printed}");
-            let lines = String::from_utf8(output.stdout).expect("a text");
+            let lines = String::from_utf8(output.stdout).expect("the output should be UTF-8");
             let path_of = |name: &str| {
                 let mut entries = lines.lines().filter_map(|line| line.split_once(' '));
                 let entry = entries.find(|(key, _)| *key == name);
-                PathBuf::from(entry.expect("the script prints this path").1)
+                PathBuf::from(entry.expect("the script should print this path").1)
             };
             Self {
                 oldest: path_of("oldest"),

@@ -26,12 +26,12 @@ use process::Process;
 /// The password of the user `postgres`, which is needed only over TCP. No output may ever contain it.
 pub(crate) const PASSWORD: &str = "hunter2secret";
 
-/// Ports of servers. They are below the range for outgoing connections, so that a port is still free when its server
-/// is restarted.
+/// Ports on which servers listen. They are below the range for outgoing connections, so that a port is still free when
+/// its server is restarted.
 const PORTS: std::ops::Range<u16> = 12_000..32_000;
 
 /// Number of ports that are tried.
-const PORT_TRIES: usize = 50;
+const PORT_ATTEMPTS: usize = 50;
 
 /// A version of Postgres.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,11 +87,13 @@ impl Server {
         let programs = Programs::get().of(version).to_owned();
         let home = home::create("server");
         let mut copy = Command::new("cp");
-        copy.arg("-a").arg(blank(version)).arg(home.join("data"));
+        copy.arg("-a")
+            .arg(template_data_dir(version))
+            .arg(home.join("data"));
         run_checked(&mut copy);
         if space.is_some() {
             let mount_point = home.join("space");
-            fs::create_dir(&mount_point).expect("a directory");
+            fs::create_dir(&mount_point).expect("the directory should be created");
             Account::get().set_owner(&mount_point);
         }
         let settings = settings.iter().map(|&line| line.to_owned()).collect();
@@ -115,7 +117,7 @@ impl Server {
             settings,
             space,
         };
-        for _ in 0..PORT_TRIES {
+        for _ in 0..PORT_ATTEMPTS {
             if listen == Listen::Loopback {
                 server.port = free_port();
             }
@@ -202,15 +204,16 @@ impl Server {
     /// Writes a file into the data directory that only the server can read.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
-        fs::write(&path, text).expect("a file");
+        fs::write(&path, text).expect("the file should be written");
         Account::get().set_owner(&path);
     }
 
     /// Appends lines to `postgresql.conf` and reloads it. Settings that require a restart do not change.
     pub(crate) fn configure(&self, lines: &str) {
         let path = self.home.join("data/postgresql.conf");
-        let config = fs::read_to_string(&path).expect("its configuration") + lines + "\n";
-        fs::write(&path, config).expect("a file");
+        let config =
+            fs::read_to_string(&path).expect("postgresql.conf should be readable") + lines + "\n";
+        fs::write(&path, config).expect("the file should be written");
         self.process.signal(home::Signal::HUP);
     }
 
@@ -234,7 +237,7 @@ impl Server {
         self.process.signal_all(home::Signal::STOP);
     }
 
-    /// Continues all its processes.
+    /// Resumes all its processes after [`Self::freeze`].
     pub(crate) fn thaw(&self) {
         self.process.signal_all(home::Signal::CONT);
     }
@@ -263,13 +266,13 @@ pub(crate) struct Database {
     pub(crate) url: String,
 }
 
-/// Returns the data directory of a new server. It is created once and copied for each server.
-fn blank(version: Version) -> &'static Path {
+/// Returns a freshly initialized data directory. It is created once and copied for each server.
+fn template_data_dir(version: Version) -> &'static Path {
     static BLANK: [OnceLock<PathBuf>; 3] = [const { OnceLock::new() }; 3];
     BLANK[version as usize].get_or_init(|| {
         let home = home::create("blank");
         let password = home.join("password");
-        fs::write(&password, PASSWORD).expect("a file");
+        fs::write(&password, PASSWORD).expect("the file should be written");
         Account::get().set_owner(&password);
         let programs = Programs::get().of(version);
         let mut initdb = Account::get().command(&programs.join("initdb"));
@@ -306,7 +309,7 @@ fn psql(programs: &Path, url: &str, sql: &str) -> String {
 
 /// Runs a program that must succeed. Returns its output.
 fn run_checked(command: &mut Command) -> String {
-    let output = command.output().expect("a program that starts");
+    let output = command.output().expect("the program should start");
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {printed}");
     String::from_utf8_lossy(&output.stdout)
@@ -318,11 +321,12 @@ fn run_checked(command: &mut Command) -> String {
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let count = PORTS.end - PORTS.start;
-    let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).expect("a port");
+    let begin = u16::try_from(std::process::id() * 61 % u32::from(count))
+        .expect("the offset should fit in a `u16`");
     let free = (0..count).find_map(|_| {
         let next = NEXT.fetch_add(1, Ordering::Relaxed) % count;
         let port = PORTS.start + (begin + next) % count;
         TcpListener::bind(("127.0.0.1", port)).ok().map(|_| port)
     });
-    free.expect("a free port")
+    free.expect("there should be a free port")
 }

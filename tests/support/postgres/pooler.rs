@@ -29,7 +29,7 @@ impl Server {
             home.display(),
         );
         let file = home.join("pgbouncer.ini");
-        fs::write(&file, text).expect("a file");
+        fs::write(&file, text).expect("the file should be written");
         Account::get().set_owner(&file);
         let pooler = Pooler {
             process: Process::new(&home, &home.join("pooler.log")),

@@ -1,6 +1,6 @@
 //! The processes of one server: the main process, which is our child, and the processes that it starts.
 //!
-//! All have the same working directory, by which they are found.
+//! They share a working directory, which is used to find them.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// Checks until a start or stop counts as failed: 30 s, enough for a busy machine.
+/// Number of checks after which a start or stop has failed. This amounts to 30 s, enough for a busy machine.
 const CHECKS_MAX: usize = 3_000;
 
 pub(super) struct Process {
@@ -37,25 +37,26 @@ impl Process {
     /// already in use.
     pub(super) fn start(&self, mut command: Command, is_ready: impl Fn(u32) -> bool) -> bool {
         let log = File::options().create(true).append(true).open(&self.log);
-        let log = log.expect("a log");
-        let log_offset = log.metadata().expect("its length").len();
+        let log = log.expect("the log file should open");
+        let log_offset = log.metadata().expect("the log should have metadata").len();
         command
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("the log file should open"))
             .stderr(log)
             // signals to the process group of the tests must not reach the server
             .process_group(0);
-        let mut child = command.spawn().expect("a server that starts");
+        let mut child = command.spawn().expect("the server should start");
         for _ in 0..CHECKS_MAX {
-            if let Some(status) = child.try_wait().expect("a child") {
-                let log = fs::read(&self.log).expect("a log");
-                let log_offset = usize::try_from(log_offset).expect("a length");
+            if let Some(status) = child.try_wait().expect("waiting should succeed") {
+                let log = fs::read(&self.log).expect("the log should be readable");
+                let log_offset =
+                    usize::try_from(log_offset).expect("the offset should fit in a `usize`");
                 let printed = String::from_utf8_lossy(&log[log_offset..]);
                 let is_taken = printed.contains("ddress already in use");
                 assert!(is_taken, "{command:?} ended with {status}:\n{printed}");
                 return false;
             }
             if is_ready(child.id()) {
-                *self.child.lock().expect("a child") = Some(child);
+                *self.child.lock().expect("the lock should not be poisoned") = Some(child);
                 return true;
             }
             thread::park_timeout(CHECK_INTERVAL);
@@ -67,13 +68,13 @@ impl Process {
 
     /// Returns the ID of the main process.
     pub(super) fn id(&self) -> u32 {
-        let child = self.child.lock().expect("a child");
-        child.as_ref().expect("a process").id()
+        let child = self.child.lock().expect("the lock should not be poisoned");
+        child.as_ref().expect("the process should be running").id()
     }
 
     /// Sends a signal to the main process.
     pub(super) fn signal(&self, signal: Signal) {
-        if let Some(child) = &*self.child.lock().expect("a child") {
+        if let Some(child) = &*self.child.lock().expect("the lock should not be poisoned") {
             // the process may have ended by itself
             let _ = kill_process(Pid::from_child(child), signal);
         }
@@ -100,8 +101,13 @@ impl Process {
     }
 
     fn wait(&self) {
-        if let Some(mut child) = self.child.lock().expect("a child").take() {
-            child.wait().expect("a child");
+        if let Some(mut child) = self
+            .child
+            .lock()
+            .expect("the lock should not be poisoned")
+            .take()
+        {
+            child.wait().expect("waiting should succeed");
         }
         for _ in 0..CHECKS_MAX {
             if self.pids().is_empty() {
@@ -114,7 +120,9 @@ impl Process {
 
     /// Returns all processes with this working directory.
     fn pids(&self) -> Vec<Pid> {
-        let entries = fs::read_dir("/proc").expect("the processes").flatten();
+        let entries = fs::read_dir("/proc")
+            .expect("/proc should be readable")
+            .flatten();
         let running = entries.filter(|entry| {
             fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir)
         });

@@ -17,14 +17,16 @@ impl Server {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("a program that starts");
-        let input = psql.stdin.as_mut().expect("piped");
-        writeln!(input, "BEGIN; {sql};\n\\echo done").expect("psql reads its input");
+            .expect("the program should start");
+        let input = psql.stdin.as_mut().expect("the stream should be piped");
+        writeln!(input, "BEGIN; {sql};\n\\echo done").expect("psql should read its input");
         let mut printed = String::new();
-        let mut output = BufReader::new(psql.stdout.take().expect("piped"));
+        let mut output = BufReader::new(psql.stdout.take().expect("the stream should be piped"));
         while printed != "done\n" {
             printed.clear();
-            let read = output.read_line(&mut printed).expect("a text");
+            let read = output
+                .read_line(&mut printed)
+                .expect("psql should print text");
             assert_ne!(read, 0, "psql ended: {sql}");
         }
         Session(psql)

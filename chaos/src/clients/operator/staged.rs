@@ -1,4 +1,5 @@
-//! An operator who rolls out a failing version in stages, and enlarges its first stage during a pause.
+//! A simulated operator that rolls out a failing version in stages, and adds agents to the first stage while the
+//! rollout is paused.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,14 +17,15 @@ use super::{Clients, Operator, assign};
 use crate::invariants::StageBounds;
 use crate::rng::Rng;
 
-/// Number of agents in the first stage before the pause. They are too few to trigger the gate.
+/// Number of agents in the first stage before the pause. They are too few to exceed the failure limit (the gate) of the
+/// rollout.
 const EARLY_CANARIES: usize = 2;
 
 /// Number of agents in the first stage after the pause.
 const CANARIES: usize = 8;
 
 const PAUSE: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Runs the rollout until it is resumed. Signals `started` when faults may begin.
 pub(crate) async fn roll_out(
@@ -59,7 +61,7 @@ pub(crate) async fn roll_out(
     operator.label(0..EARLY_CANARIES).await;
     let request = StartRollout {
         replaces: oracle.fleet().open_rollout("all").map(|open| open.id),
-        ..request(bad, hash)?
+        ..start_request(bad, hash)?
     };
     let outcome = operator
         .propose_retrying(Proposal::StartRollout(Box::new(request)))
@@ -73,7 +75,7 @@ pub(crate) async fn roll_out(
         .rollout_record(record.id)
         .is_some_and(|record| record.stages.is_empty())
     {
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 
     let steer = |to| Proposal::SteerRollout {
@@ -95,7 +97,7 @@ pub(crate) async fn roll_out(
     Ok(())
 }
 
-fn request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout> {
+fn start_request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout> {
     let scopes = [
         StageScope::Selector(Selector::parse("canary")?),
         StageScope::Percent(100),
@@ -138,7 +140,7 @@ impl Operator {
                 self.note(format_args!("{} is done", origin.request_id));
                 return committed.outcome;
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 

@@ -16,17 +16,17 @@ enum Step {
     /// The agent repeats its last message, byte for byte.
     Repeats,
     /// The agent restarts and sends its full state with sequence number 0.
-    Restarts,
+    AgentRestarts,
     Reconnects,
     SwitchesTransport,
-    Desires(Option<u8>),
-    Owned(bool),
-    Restart,
-    Push,
+    SetsDesired(Option<u8>),
+    SetsOwned(bool),
+    QueuesRestart,
+    QueuesPush,
     /// An operator sends a custom message with the only capability that the agent may announce.
-    Message,
+    QueuesMessage,
     Discards(u8),
-    Delivers(bool),
+    ConfirmsWrites(bool),
     AllowsFullState(bool),
     TimePasses(u64),
 }
@@ -44,16 +44,16 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => sends,
         4 => Just(Step::Repeats),
-        1 => Just(Step::Restarts),
+        1 => Just(Step::AgentRestarts),
         2 => Just(Step::Reconnects),
         1 => Just(Step::SwitchesTransport),
-        3 => prop::option::of(1_u8..4).prop_map(Step::Desires),
-        1 => any::<bool>().prop_map(Step::Owned),
-        2 => Just(Step::Restart),
-        2 => Just(Step::Push),
-        2 => Just(Step::Message),
+        3 => prop::option::of(1_u8..4).prop_map(Step::SetsDesired),
+        1 => any::<bool>().prop_map(Step::SetsOwned),
+        2 => Just(Step::QueuesRestart),
+        2 => Just(Step::QueuesPush),
+        2 => Just(Step::QueuesMessage),
         1 => (1_u8..4).prop_map(Step::Discards),
-        1 => any::<bool>().prop_map(Step::Delivers),
+        1 => any::<bool>().prop_map(Step::ConfirmsWrites),
         1 => any::<bool>().prop_map(Step::AllowsFullState),
         6 => (0_u64..200_000).prop_map(Step::TimePasses),
     ]
@@ -75,8 +75,8 @@ struct Observations {
     process_starts: usize,
 }
 
-struct Run {
-    dialogue: Dialogue,
+struct Scenario {
+    test: TestSession,
     sequence: u64,
     last: Option<AgentMessage>,
     last_id: u64,
@@ -85,21 +85,21 @@ struct Run {
     announced: bool,
     /// IDs of accepted custom messages, in order.
     messages: Vec<InstructionId>,
-    seen: Observations,
+    observed: Observations,
 }
 
-impl Run {
+impl Scenario {
     fn new() -> Self {
-        let dialogue = Dialogue::with_unknown_agent();
+        let test = TestSession::with_unknown_agent();
         Self {
-            dialogue,
+            test,
             sequence: 0,
             last: None,
             last_id: 0,
             pushes: 0,
             announced: false,
             messages: Vec::new(),
-            seen: Observations::default(),
+            observed: Observations::default(),
         }
     }
 
@@ -113,47 +113,44 @@ impl Run {
             } => self.send(message(self.sequence + gap, part_bits, hash, status)),
             Step::Repeats => {
                 if let Some(sent) = self.last.clone() {
-                    let before = self.dialogue.session.last_sequence();
+                    let before = self.test.session.last_sequence();
                     self.send(sent);
-                    assert!(self.dialogue.report.is_none());
-                    assert_eq!(self.dialogue.session.last_sequence(), before);
+                    assert!(self.test.report.is_none());
+                    assert_eq!(self.test.session.last_sequence(), before);
                 }
             }
-            Step::Restarts => self.send(full_report(0)),
-            Step::Reconnects => self.dialogue.reconnect(),
+            Step::AgentRestarts => self.send(full_report(0)),
+            Step::Reconnects => self.test.reconnect(),
             Step::SwitchesTransport => {
-                self.dialogue.reconnect();
-                self.dialogue.transport = match self.dialogue.transport {
+                self.test.reconnect();
+                self.test.transport = match self.test.transport {
                     Transport::WebSocket => Transport::Http,
                     Transport::Http => Transport::WebSocket,
                 };
             }
-            Step::Desires(hash) => self
-                .dialogue
-                .session
-                .set_desired(hash.map(|byte| [byte; 32])),
-            Step::Owned(owned) => self.dialogue.session.set_owned(owned),
-            Step::Restart => {
+            Step::SetsDesired(hash) => self.test.session.set_desired(hash.map(|byte| [byte; 32])),
+            Step::SetsOwned(owned) => self.test.session.set_owned(owned),
+            Step::QueuesRestart => {
                 self.last_id += 1;
-                let _ = self.dialogue.session.restart(InstructionId(self.last_id));
+                let _ = self.test.session.restart(InstructionId(self.last_id));
             }
-            Step::Push => {
+            Step::QueuesPush => {
                 self.last_id += 1;
                 self.pushes += u64::from(
-                    self.dialogue
+                    self.test
                         .session
                         .push_config(InstructionId(self.last_id))
                         .is_ok(),
                 );
             }
-            Step::Message => {
+            Step::QueuesMessage => {
                 self.last_id += 1;
                 let custom = wire::CustomMessage {
                     capability: "a".to_owned(),
                     ..Default::default()
                 };
                 let announced = self.announced;
-                let session = &mut self.dialogue.session;
+                let session = &mut self.test.session;
                 let queued = session.custom_message(InstructionId(self.last_id), custom);
                 assert!(
                     announced || queued.is_err(),
@@ -163,20 +160,20 @@ impl Run {
                     self.messages.push(InstructionId(self.last_id));
                 }
             }
-            Step::Discards(hash) => self.dialogue.session.offer_discarded([hash; 32]),
-            Step::Delivers(delivers) => self.dialogue.delivers = delivers,
-            Step::AllowsFullState(allowed) => self.dialogue.full_state_allowed = allowed,
+            Step::Discards(hash) => self.test.session.offer_discarded([hash; 32]),
+            Step::ConfirmsWrites(confirms_writes) => self.test.confirms_writes = confirms_writes,
+            Step::AllowsFullState(allowed) => self.test.full_state_allowed = allowed,
             Step::TimePasses(ms) => {
-                let events = self.dialogue.advance(ms);
+                let events = self.test.advance(ms);
                 self.record_results(&events);
             }
         }
-        self.push();
+        self.drain_pushes();
     }
 
-    /// Sends a message, which must have exactly one reply. `Dialogue` checks the common fields.
+    /// Sends a message, which must have exactly one reply. `TestSession` checks the common fields.
     fn send(&mut self, sent: AgentMessage) {
-        let described = sent.0.agent_description.is_some();
+        let has_description = sent.0.agent_description.is_some();
         let repeated = self.last.as_ref() == Some(&sent);
         if let Some(custom) = &sent.0.custom_capabilities
             && !repeated
@@ -184,20 +181,20 @@ impl Run {
             self.announced = !custom.capabilities.is_empty();
         }
         self.sequence = sent.0.sequence_num + 1;
-        let last = self.dialogue.session.last_sequence();
-        self.seen.process_starts +=
+        let last = self.test.session.last_sequence();
+        self.observed.process_starts +=
             usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
-        self.seen.repeats += usize::from(repeated);
+        self.observed.repeats += usize::from(repeated);
         self.last = Some(sent.clone());
-        let before = self.dialogue.session.last_sequence();
+        let before = self.test.session.last_sequence();
         let outgoing = self.handle(&sent);
         let in_order = before.and_then(|last| last.checked_add(1)) == Some(sent.0.sequence_num);
-        if described && (in_order || sent.0.sequence_num == 0) {
-            self.seen.full_state_request = None;
+        if has_description && (in_order || sent.0.sequence_num == 0) {
+            self.observed.full_state_request = None;
         }
         if outgoing.message.flags & 0x1 != 0 {
-            let now_ms = self.dialogue.now_ms;
-            let wait_ms = match self.seen.full_state_request {
+            let now_ms = self.test.now_ms;
+            let wait_ms = match self.observed.full_state_request {
                 None => FULL_STATE_FIRST_MS,
                 Some((at_ms, wait_ms)) => {
                     assert!(
@@ -207,80 +204,83 @@ impl Run {
                     (wait_ms * 2).min(FULL_STATE_MAX_MS)
                 }
             };
-            self.seen.full_state_request = Some((now_ms, wait_ms));
+            self.observed.full_state_request = Some((now_ms, wait_ms));
         }
     }
 
     fn handle(&mut self, sent: &AgentMessage) -> Outgoing {
-        let allowed = self.dialogue.full_state_allowed;
-        let handled = self.dialogue.session.handle_message(
+        let allowed = self.test.full_state_allowed;
+        let outcome = self.test.session.handle_message(
             decode_http(Bytes::from(sent.0.encode_to_vec())).unwrap(),
             &mut MessageContext {
-                now_ms: self.dialogue.now_ms,
-                connection: self.dialogue.connection,
-                transport: self.dialogue.transport,
+                now_ms: self.test.now_ms,
+                connection: self.test.connection,
+                transport: self.test.transport,
                 new_uid: None,
                 full_state_allowed: &mut || allowed,
                 components_known: &|_| false,
             },
         );
-        self.dialogue.report = handled.report;
-        let complete = report::is_complete(&sent.0, self.dialogue.session.capabilities());
+        self.test.report = outcome.report;
+        let complete = report::is_complete(&sent.0, self.test.session.capabilities());
         if complete {
-            self.seen.full_state_request = None;
+            self.observed.full_state_request = None;
         }
-        self.record_results(&handled.events);
-        self.check_outgoing(&handled.reply);
-        handled.reply
+        self.record_results(&outcome.events);
+        self.check_outgoing(&outcome.reply);
+        outcome.reply
     }
 
-    fn push(&mut self) {
+    fn drain_pushes(&mut self) {
         // At most sixteen restarts, sixteen custom messages and one offer.
         for _ in 0..=2 * OUTSTANDING_MAX + 1 {
-            let Some(outgoing) = self.dialogue.session.next_push(self.dialogue.now_ms) else {
+            let Some(outgoing) = self.test.session.next_push(self.test.now_ms) else {
                 return;
             };
-            assert_eq!(self.dialogue.transport, Transport::WebSocket);
+            assert_eq!(self.test.transport, Transport::WebSocket);
             self.check_outgoing(&outgoing);
         }
         panic!("the session never stops pushing");
     }
 
     fn check_outgoing(&mut self, outgoing: &Outgoing) {
-        let session = &mut self.dialogue.session;
+        let session = &mut self.test.session;
         if outgoing.message.command.is_some() {
             let [id] = outgoing.marks.as_slice() else {
                 panic!("a command must have exactly one mark");
             };
-            assert!(!self.seen.sent_ids.contains(id), "a command was sent twice");
+            assert!(
+                !self.observed.sent_ids.contains(id),
+                "a command was sent twice"
+            );
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
             assert_ne!(session.capabilities() & agent::ACCEPTS_RESTART_COMMAND, 0);
-            self.seen.sent_ids.push(*id);
+            self.observed.sent_ids.push(*id);
         }
         if outgoing.message.custom_message.is_some() {
             let id = outgoing.marks[0];
             assert!(
-                !self.seen.sent_ids.contains(&id),
+                !self.observed.sent_ids.contains(&id),
                 "a custom message was sent twice"
             );
             assert!(self.announced, "an unsupported custom message was sent");
-            let skipped = self.messages.iter().take_while(|other| **other != id);
+            let earlier_ids = self.messages.iter().take_while(|other| **other != id);
             let ended = |id: &InstructionId| {
-                self.seen.sent_ids.contains(id) || self.seen.ended.contains(id)
+                self.observed.sent_ids.contains(id) || self.observed.ended.contains(id)
             };
             assert!(
-                skipped.copied().all(|other| ended(&other)),
+                earlier_ids.copied().all(|other| ended(&other)),
                 "custom messages were sent out of order"
             );
-            self.seen.sent_ids.push(id);
+            self.observed.sent_ids.push(id);
         }
         if let Some(hash) = outgoing.offer {
             assert_eq!(session.offers.desired(), Some(hash));
             assert_ne!(session.capabilities() & agent::ACCEPTS_REMOTE_CONFIG, 0);
-            self.seen.offers += 1;
+            self.observed.offers += 1;
         }
-        if self.dialogue.delivers {
-            session.written(outgoing.offer, &outgoing.marks, self.dialogue.now_ms);
+        if self.test.confirms_writes {
+            session.written(outgoing.offer, &outgoing.marks, self.test.now_ms);
         }
     }
 
@@ -301,18 +301,21 @@ impl Run {
                 | SessionEvent::PushUnassigned(id)
                 | SessionEvent::Unsupported(id) => *id,
             };
-            assert!(!self.seen.ended.contains(&id), "{id:?} has two results");
-            self.seen.ended.push(id);
+            assert!(!self.observed.ended.contains(&id), "{id:?} has two results");
+            self.observed.ended.push(id);
         }
     }
 }
 
-/// A message with any mix of parts. Bit 0x40 omits a capability; 0x80 disconnects.
+/// Builds a message whose parts are selected by `part_bits`.
+///
+/// Bit 0x01 adds a description, 0x02 health (healthy with 0x04), and 0x08 a configuration status. Bits 0x30 select
+/// components or custom capabilities, 0x40 omits a capability, and 0x80 disconnects.
 fn message(sequence_num: u64, part_bits: u8, hash: u8, status: i32) -> AgentMessage {
     let mut sent = if part_bits & 1 == 0 {
         heartbeat(sequence_num)
     } else {
-        described(sequence_num)
+        with_description(sequence_num)
     };
     if part_bits & 2 != 0 {
         sent = sent.health(part_bits & 4 != 0);
@@ -330,16 +333,16 @@ fn message(sequence_num: u64, part_bits: u8, hash: u8, status: i32) -> AgentMess
     if part_bits & 0x30 == 0x30 {
         sent = sent
             .components(&[hash])
-            .bits(BITS | agent::REPORTS_AVAILABLE_COMPONENTS);
+            .capabilities(CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS);
     }
     if part_bits & 0x30 == 0x10 || part_bits & 0x30 == 0x20 {
-        let known = part_bits & 0x10 != 0;
+        let is_announced = part_bits & 0x10 != 0;
         sent.0.custom_capabilities = Some(wire::CustomCapabilities {
-            capabilities: known.then(|| "a".to_owned()).into_iter().collect(),
+            capabilities: is_announced.then(|| "a".to_owned()).into_iter().collect(),
         });
     }
     if part_bits & 0xC0 == 0x40 {
-        sent = sent.bits(BITS & !(0x2 << (hash % 4 * 3)));
+        sent = sent.capabilities(CAPABILITIES & !(0x2 << (hash % 4 * 3)));
     }
     if part_bits & 0xF0 == 0x80 {
         sent = sent.goodbye();
@@ -354,26 +357,26 @@ proptest! {
     /// each instruction.
     #[test]
     fn any_session_preserves_the_invariants(steps in prop::collection::vec(step(), 1..120)) {
-        let mut run = Run::new();
+        let mut scenario = Scenario::new();
         for step in steps {
-            run.apply(step);
+            scenario.apply(step);
         }
     }
 
     /// After enough time, every instruction that was sent has a result.
     #[test]
     fn every_sent_instruction_has_a_result(steps in prop::collection::vec(step(), 1..80)) {
-        let mut run = Run::new();
+        let mut scenario = Scenario::new();
         for step in steps {
-            run.apply(step);
+            scenario.apply(step);
         }
-        run.dialogue.session.set_owned(false);
+        scenario.test.session.set_owned(false);
         // Messages that were not written by now are lost with the connection.
-        run.dialogue.session.connection_lost(run.dialogue.connection);
-        let events = run.dialogue.advance(RESTART_CONFIRM_MS);
-        run.record_results(&events);
-        for id in &run.seen.sent_ids {
-            prop_assert!(run.seen.ended.contains(id), "{:?}", id);
+        scenario.test.session.connection_lost(scenario.test.connection);
+        let events = scenario.test.advance(RESTART_CONFIRM_MS);
+        scenario.record_results(&events);
+        for id in &scenario.observed.sent_ids {
+            prop_assert!(scenario.observed.ended.contains(id), "{:?}", id);
         }
     }
 
@@ -381,18 +384,18 @@ proptest! {
     /// if it restarts and reconnects.
     #[test]
     fn the_number_of_offers_of_one_hash_is_limited(steps in prop::collection::vec(step(), 1..120)) {
-        let mut run = Run::new();
-        run.dialogue.session.set_desired(Some([9; 32]));
-        let begun_ms = run.dialogue.now_ms;
+        let mut scenario = Scenario::new();
+        scenario.test.session.set_desired(Some([9; 32]));
+        let start_ms = scenario.test.now_ms;
         for step in steps {
-            let excluded = matches!(step, Step::Desires(_) | Step::Push | Step::Discards(_) | Step::Delivers(_));
+            let excluded = matches!(step, Step::SetsDesired(_) | Step::QueuesPush | Step::Discards(_) | Step::ConfirmsWrites(_));
             if !excluded {
-                run.apply(step);
+                scenario.apply(step);
             }
         }
-        // The first offer, one more on another connection, one per minute, one for each new process without a
-        // configuration, and repeated replies.
-        let minutes = usize::try_from((run.dialogue.now_ms - begun_ms) / OFFER_RETRY_FIRST_MS).unwrap();
-        prop_assert!(run.seen.offers <= 2 + minutes + run.seen.process_starts + run.seen.repeats);
+        // The limit allows for the first offer, one more on another connection, one per minute, one for each new
+        // process without a configuration, and repeated replies.
+        let minutes = usize::try_from((scenario.test.now_ms - start_ms) / OFFER_RETRY_FIRST_MS).unwrap();
+        prop_assert!(scenario.observed.offers <= 2 + minutes + scenario.observed.process_starts + scenario.observed.repeats);
     }
 }

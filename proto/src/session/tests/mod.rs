@@ -17,7 +17,7 @@ use crate::frame::{decode_http, encode_http};
 pub(super) const UID: InstanceUid =
     InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
 /// Reports status, remote configuration and health; accepts remote configuration and restarts.
-pub(super) const BITS: u64 = 0x1 | 0x2 | 0x1000 | 0x400 | 0x800;
+pub(super) const CAPABILITIES: u64 = 0x1 | 0x2 | 0x1000 | 0x400 | 0x800;
 pub(super) const A: [u8; 32] = [0xA; 32];
 pub(super) const B: [u8; 32] = [0xB; 32];
 pub(super) const APPLIED: wire::RemoteConfigStatuses = wire::RemoteConfigStatuses::Applied;
@@ -69,21 +69,21 @@ pub(super) fn heartbeat(sequence_num: u64) -> AgentMessage {
     AgentMessage(wire::AgentToServer {
         instance_uid: Bytes::copy_from_slice(UID.as_bytes()),
         sequence_num,
-        capabilities: BITS,
+        capabilities: CAPABILITIES,
         ..Default::default()
     })
 }
 
 /// A message with only a description.
-pub(super) fn described(sequence_num: u64) -> AgentMessage {
+pub(super) fn with_description(sequence_num: u64) -> AgentMessage {
     let mut sent = heartbeat(sequence_num);
     sent.0.agent_description = Some(wire::AgentDescription::default());
     sent
 }
 
-/// A message with everything that [`BITS`] announces. The agent has no configuration yet.
+/// A message with everything that [`CAPABILITIES`] announces. The agent has no configuration yet.
 pub(super) fn full_report(sequence_num: u64) -> AgentMessage {
-    described(sequence_num)
+    with_description(sequence_num)
         .health(true)
         .status(&[], wire::RemoteConfigStatuses::Unset)
 }
@@ -118,7 +118,7 @@ impl AgentMessage {
         self
     }
 
-    pub(super) fn bits(mut self, capabilities: u64) -> Self {
+    pub(super) fn capabilities(mut self, capabilities: u64) -> Self {
         self.0.capabilities = capabilities;
         self
     }
@@ -130,7 +130,7 @@ impl AgentMessage {
 }
 
 /// An agent connected to a session, with a clock that the test controls.
-pub(super) struct Dialogue {
+pub(super) struct TestSession {
     pub(super) session: Session,
     pub(super) now_ms: u64,
     pub(super) connection: ConnectionKey,
@@ -138,19 +138,19 @@ pub(super) struct Dialogue {
     pub(super) full_state_allowed: bool,
     pub(super) components_known: bool,
     /// Whether messages to the agent are confirmed as written.
-    pub(super) delivers: bool,
+    pub(super) confirms_writes: bool,
     pub(super) events: Vec<SessionEvent>,
     pub(super) report: Option<Box<Report>>,
 }
 
-impl Dialogue {
+impl TestSession {
     /// An unknown agent that this node owns.
     pub(super) fn with_unknown_agent() -> Self {
-        Self::with(&StoredState::default())
+        Self::from_stored(&StoredState::default())
     }
 
-    pub(super) fn with(known: &StoredState) -> Self {
-        let mut session = Session::new(UID, known);
+    pub(super) fn from_stored(stored: &StoredState) -> Self {
+        let mut session = Session::new(UID, stored);
         session.set_owned(true);
         Self {
             session,
@@ -159,7 +159,7 @@ impl Dialogue {
             transport: Transport::WebSocket,
             full_state_allowed: true,
             components_known: false,
-            delivers: true,
+            confirms_writes: true,
             events: Vec::new(),
             report: None,
         }
@@ -167,16 +167,16 @@ impl Dialogue {
 
     /// An agent that has reported its full state with sequence number 0.
     pub(super) fn with_known_agent() -> Self {
-        let mut dialogue = Self::with_unknown_agent();
-        assert_eq!(dialogue.reply_to(full_report(0)), ACK);
-        dialogue
+        let mut test = Self::with_unknown_agent();
+        assert_eq!(test.reply_to(full_report(0)), ACK);
+        test
     }
 
     /// An agent with this desired configuration, which was not offered yet.
     pub(super) fn with_desired(hash: [u8; 32]) -> Self {
-        let mut dialogue = Self::with_known_agent();
-        dialogue.session.set_desired(Some(hash));
-        dialogue
+        let mut test = Self::with_known_agent();
+        test.session.set_desired(Some(hash));
+        test
     }
 
     pub(super) fn reply_to(&mut self, sent: AgentMessage) -> Reply {
@@ -187,8 +187,8 @@ impl Dialogue {
         let incoming = decode_http(Bytes::from(bytes)).unwrap();
         let uid = incoming.uid;
         let allowed = self.full_state_allowed;
-        let known = self.components_known;
-        let handled = self.session.handle_message(
+        let components_known = self.components_known;
+        let outcome = self.session.handle_message(
             incoming,
             &mut MessageContext {
                 now_ms: self.now_ms,
@@ -196,19 +196,19 @@ impl Dialogue {
                 transport: self.transport,
                 new_uid: None,
                 full_state_allowed: &mut || allowed,
-                components_known: &|_| known,
+                components_known: &|_| components_known,
             },
         );
-        self.events = handled.events;
-        self.report = handled.report;
-        self.read(handled.reply, uid)
+        self.events = outcome.events;
+        self.report = outcome.report;
+        self.check_and_summarize(outcome.reply, uid)
     }
 
     /// Returns the next message that the server sends on its own.
     pub(super) fn next_push(&mut self) -> Option<Reply> {
         let outgoing = self.session.next_push(self.now_ms)?;
         let uid = self.session.uid();
-        Some(self.read(outgoing, uid))
+        Some(self.check_and_summarize(outgoing, uid))
     }
 
     pub(super) fn advance(&mut self, ms: u64) -> Vec<SessionEvent> {
@@ -222,8 +222,8 @@ impl Dialogue {
     }
 
     /// Checks the fields that all messages have in common, and the encoding (C-064, C-073, C-086, C-240).
-    fn read(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
-        if self.delivers {
+    fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
+        if self.confirms_writes {
             self.session
                 .written(outgoing.offer, &outgoing.marks, self.now_ms);
         }
@@ -255,7 +255,7 @@ impl Dialogue {
     }
 }
 
-/// A node must have memory for a hundred thousand idle agents.
+/// A node keeps up to a hundred thousand idle sessions in memory, so each must be small.
 #[test]
 fn an_idle_session_is_small() {
     let bytes = size_of::<Session>();

@@ -1,25 +1,27 @@
-//! Group R: restarts, pushes and custom messages.
+//! Tests of restarts, pushes and custom messages (conformance group R).
 
 use super::*;
 
-const ONE: InstructionId = InstructionId(1);
-const TWO: InstructionId = InstructionId(2);
+const FIRST_ID: InstructionId = InstructionId(1);
+const SECOND_ID: InstructionId = InstructionId(2);
 
 /// C-239.
 #[test]
 fn an_agent_without_the_capability_gets_no_command() {
-    let mut dialogue = Dialogue::with_unknown_agent();
-    dialogue.reply_to(full_report(0).bits(0x1));
+    let mut test = TestSession::with_unknown_agent();
+    test.reply_to(full_report(0).capabilities(0x1));
     assert_eq!(
-        dialogue.session.restart(ONE),
+        test.session.restart(FIRST_ID),
         Err(InstructionError::Unsupported)
     );
     assert_eq!(
-        dialogue.session.push_config(ONE),
+        test.session.push_config(FIRST_ID),
         Err(InstructionError::Unsupported)
     );
     assert_eq!(
-        Dialogue::with_known_agent().session.push_config(ONE),
+        TestSession::with_known_agent()
+            .session
+            .push_config(FIRST_ID),
         Err(InstructionError::NothingDesired)
     );
 }
@@ -27,214 +29,216 @@ fn an_agent_without_the_capability_gets_no_command() {
 /// Without an assignment, there will be no offer that could carry the push.
 #[test]
 fn a_waiting_push_ends_when_the_assignment_is_removed() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.push_config(ONE).unwrap();
-    dialogue.session.set_desired(None);
-    assert_eq!(dialogue.session.poll_timeout(), Some(0));
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
+    test.session.push_config(FIRST_ID).unwrap();
+    test.session.set_desired(None);
+    assert_eq!(test.session.poll_timeout(), Some(0));
     assert_eq!(
-        dialogue.session.handle_timeout(0),
-        [SessionEvent::PushUnassigned(ONE)]
+        test.session.handle_timeout(0),
+        [SessionEvent::PushUnassigned(FIRST_ID)]
     );
-    assert!(dialogue.session.is_idle());
+    assert!(test.session.is_idle());
 }
 
 /// The push was sent but not written, and is queued again.
 #[test]
 fn a_lost_push_without_an_assignment_ends_with_its_connection() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.delivers = false;
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.push_config(ONE).unwrap();
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    dialogue.session.set_desired(None);
-    assert_eq!(dialogue.session.handle_timeout(0), []);
-    dialogue.session.connection_lost(dialogue.connection);
+    let mut test = TestSession::with_known_agent();
+    test.confirms_writes = false;
+    test.session.set_desired(Some(A));
+    test.session.push_config(FIRST_ID).unwrap();
+    assert_eq!(test.next_push(), Some(offer(A)));
+    test.session.set_desired(None);
+    assert_eq!(test.session.handle_timeout(0), []);
+    test.session.connection_lost(test.connection);
     assert_eq!(
-        dialogue.session.handle_timeout(0),
-        [SessionEvent::PushUnassigned(ONE)]
+        test.session.handle_timeout(0),
+        [SessionEvent::PushUnassigned(FIRST_ID)]
     );
 }
 
 /// C-240: the command and the offer are separate messages; C-242: each is sent once.
 #[test]
 fn commands_are_pushed_in_order_and_separately_from_the_offer() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.restart(ONE).unwrap();
-    dialogue.session.restart(TWO).unwrap();
-    dialogue.session.set_desired(Some(A));
+    let mut test = TestSession::with_known_agent();
+    test.session.restart(FIRST_ID).unwrap();
+    test.session.restart(SECOND_ID).unwrap();
+    test.session.set_desired(Some(A));
     assert_eq!(
-        dialogue.session.next_push(0).map(|first| first.marks),
-        Some(vec![ONE])
+        test.session.next_push(0).map(|first| first.marks),
+        Some(vec![FIRST_ID])
     );
     assert_eq!(
-        dialogue.session.next_push(0).map(|second| second.marks),
-        Some(vec![TWO])
+        test.session.next_push(0).map(|second| second.marks),
+        Some(vec![SECOND_ID])
     );
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    assert_eq!(dialogue.next_push(), None);
+    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_push(), None);
 }
 
 /// Over WebSocket, a reply never contains the command.
 #[test]
 fn over_websocket_commands_are_pushed_and_not_part_of_replies() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.restart(ONE).unwrap();
-    dialogue.session.set_desired(Some(A));
-    assert_eq!(dialogue.reply_to(heartbeat(1)), offer(A));
-    assert_eq!(dialogue.next_push(), Some(RESTART));
-    assert_eq!(dialogue.next_push(), None);
+    let mut test = TestSession::with_known_agent();
+    test.session.restart(FIRST_ID).unwrap();
+    test.session.set_desired(Some(A));
+    assert_eq!(test.reply_to(heartbeat(1)), offer(A));
+    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_push(), None);
 }
 
-/// C-241, C-242: the command is not repeated, even if its message is.
+/// C-241, C-242: the command is not repeated, even if the agent repeats its request.
 #[test]
 fn over_http_a_reply_contains_the_command_and_the_offer_waits() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.transport = Transport::Http;
-    dialogue.session.restart(ONE).unwrap();
-    dialogue.session.set_desired(Some(A));
+    let mut test = TestSession::with_known_agent();
+    test.transport = Transport::Http;
+    test.session.restart(FIRST_ID).unwrap();
+    test.session.set_desired(Some(A));
     assert_eq!(
-        dialogue.reply_to(heartbeat(3)),
+        test.reply_to(heartbeat(3)),
         RESTART,
         "the request for the full state waits too"
     );
     assert_eq!(
-        dialogue.reply_to(heartbeat(3)),
+        test.reply_to(heartbeat(3)),
         Reply {
             offer: Some(A),
             ..FULL_STATE
         }
     );
-    assert_eq!(dialogue.reply_to(full_report(4)), ACK);
+    assert_eq!(test.reply_to(full_report(4)), ACK);
 }
 
 /// C-242: the command is not sent again, even if it was lost.
 #[test]
 fn a_restart_is_never_sent_twice() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.delivers = false;
-    dialogue.session.restart(ONE).unwrap();
-    assert_eq!(dialogue.next_push(), Some(RESTART));
-    dialogue.reconnect();
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
+    let mut test = TestSession::with_known_agent();
+    test.confirms_writes = false;
+    test.session.restart(FIRST_ID).unwrap();
+    assert_eq!(test.next_push(), Some(RESTART));
+    test.reconnect();
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
     assert_eq!(
-        dialogue.events,
-        [SessionEvent::RestartUnconfirmed(ONE)],
+        test.events,
+        [SessionEvent::RestartUnconfirmed(FIRST_ID)],
         "it was not written completely, so the result is unknown"
     );
-    assert_eq!(dialogue.next_push(), None);
+    assert_eq!(test.next_push(), None);
 }
 
 #[test]
 fn a_restart_waits_for_ownership_and_connection() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.restart(ONE).unwrap();
-    dialogue.session.set_owned(false);
-    assert_eq!(dialogue.next_push(), None);
-    dialogue.session.set_owned(true);
-    dialogue.session.connection_lost(dialogue.connection);
-    assert_eq!(dialogue.next_push(), None);
-    assert!(!dialogue.session.can_drop());
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
-    assert_eq!(dialogue.next_push(), Some(RESTART));
+    let mut test = TestSession::with_known_agent();
+    test.session.restart(FIRST_ID).unwrap();
+    test.session.set_owned(false);
+    assert_eq!(test.next_push(), None);
+    test.session.set_owned(true);
+    test.session.connection_lost(test.connection);
+    assert_eq!(test.next_push(), None);
+    assert!(!test.session.can_drop());
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
+    assert_eq!(test.next_push(), Some(RESTART));
 }
 
-fn with_restart_sent() -> Dialogue {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.restart(ONE).unwrap();
-    assert_eq!(dialogue.next_push(), Some(RESTART));
-    dialogue
+fn with_restart_sent() -> TestSession {
+    let mut test = TestSession::with_known_agent();
+    test.session.restart(FIRST_ID).unwrap();
+    assert_eq!(test.next_push(), Some(RESTART));
+    test
 }
 
 /// C-243.
 #[test]
 fn a_temporary_loss_of_health_confirms_a_restart() {
-    let mut dialogue = with_restart_sent();
-    dialogue.reply_to(heartbeat(1).health(true));
+    let mut test = with_restart_sent();
+    test.reply_to(heartbeat(1).health(true));
     assert_eq!(
-        dialogue.events,
+        test.events,
         [],
         "an agent that stays healthy confirms nothing"
     );
-    dialogue.reply_to(heartbeat(2).health(false));
-    assert_eq!(dialogue.events, []);
-    dialogue.reply_to(heartbeat(3).health(true));
-    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
-    assert!(dialogue.session.is_idle());
+    test.reply_to(heartbeat(2).health(false));
+    assert_eq!(test.events, []);
+    test.reply_to(heartbeat(3).health(true));
+    assert_eq!(test.events, [SessionEvent::RestartConfirmed(FIRST_ID)]);
+    assert!(test.session.is_idle());
 }
 
 /// C-243.
 #[test]
 fn a_new_connection_or_sequence_confirms_a_restart() {
-    let mut dialogue = with_restart_sent();
-    dialogue.reconnect();
-    dialogue.reply_to(heartbeat(1));
-    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
+    let mut test = with_restart_sent();
+    test.reconnect();
+    test.reply_to(heartbeat(1));
+    assert_eq!(test.events, [SessionEvent::RestartConfirmed(FIRST_ID)]);
 
-    let mut dialogue = with_restart_sent();
-    dialogue.reply_to(full_report(0).health(false));
-    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
+    let mut test = with_restart_sent();
+    test.reply_to(full_report(0).health(false));
+    assert_eq!(test.events, [SessionEvent::RestartConfirmed(FIRST_ID)]);
 }
 
 #[test]
 fn a_restart_without_effect_times_out_after_two_minutes() {
-    let mut dialogue = with_restart_sent();
+    let mut test = with_restart_sent();
     assert_eq!(
-        dialogue.session.poll_timeout(),
-        Some(dialogue.now_ms + RESTART_CONFIRM_MS)
+        test.session.poll_timeout(),
+        Some(test.now_ms + RESTART_CONFIRM_MS)
     );
-    assert_eq!(dialogue.advance(RESTART_CONFIRM_MS - 1), []);
-    assert_eq!(dialogue.advance(1), [SessionEvent::RestartTimedOut(ONE)]);
-    assert_eq!(dialogue.session.poll_timeout(), None);
-    dialogue.reconnect();
-    dialogue.reply_to(heartbeat(1));
-    assert_eq!(dialogue.events, [], "the result is reported once");
+    assert_eq!(test.advance(RESTART_CONFIRM_MS - 1), []);
+    assert_eq!(test.advance(1), [SessionEvent::RestartTimedOut(FIRST_ID)]);
+    assert_eq!(test.session.poll_timeout(), None);
+    test.reconnect();
+    test.reply_to(heartbeat(1));
+    assert_eq!(test.events, [], "the result is reported once");
 }
 
 #[test]
 fn instructions_are_limited_and_waiting_ones_can_be_cancelled() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
     for number in 0..16 {
-        dialogue.session.restart(InstructionId(number)).unwrap();
-        dialogue
-            .session
+        test.session.restart(InstructionId(number)).unwrap();
+        test.session
             .push_config(InstructionId(100 + number))
             .unwrap();
     }
     assert_eq!(
-        dialogue.session.restart(InstructionId(16)),
+        test.session.restart(InstructionId(16)),
         Err(InstructionError::MailboxFull)
     );
     assert_eq!(
-        dialogue.session.push_config(InstructionId(116)),
+        test.session.push_config(InstructionId(116)),
         Err(InstructionError::MailboxFull)
     );
-    assert_eq!(dialogue.next_push(), Some(RESTART));
+    assert_eq!(test.next_push(), Some(RESTART));
     assert_eq!(
-        dialogue.session.restart(InstructionId(16)),
+        test.session.restart(InstructionId(16)),
         Err(InstructionError::MailboxFull),
-        "watched ones count too"
+        "sent restarts should count toward the limit"
     );
-    assert!(!dialogue.session.cancel(InstructionId(0)), "it was sent");
-    assert!(dialogue.session.cancel(InstructionId(1)));
-    assert_eq!(dialogue.session.restart(InstructionId(16)), Ok(()));
+    assert!(
+        !test.session.cancel(InstructionId(0)),
+        "a sent restart cannot be cancelled"
+    );
+    assert!(test.session.cancel(InstructionId(1)));
+    assert_eq!(test.session.restart(InstructionId(16)), Ok(()));
 }
 
 /// C-244.
 #[test]
 fn instructions_end_when_the_agent_drops_the_capability() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.transport = Transport::Http;
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.restart(ONE).unwrap();
-    dialogue.session.push_config(TWO).unwrap();
-    assert_eq!(dialogue.reply_to(heartbeat(1).bits(0x1)), ACK);
+    let mut test = TestSession::with_known_agent();
+    test.transport = Transport::Http;
+    test.session.set_desired(Some(A));
+    test.session.restart(FIRST_ID).unwrap();
+    test.session.push_config(SECOND_ID).unwrap();
+    assert_eq!(test.reply_to(heartbeat(1).capabilities(0x1)), ACK);
     assert_eq!(
-        dialogue.events,
+        test.events,
         [
-            SessionEvent::Unsupported(ONE),
-            SessionEvent::Unsupported(TWO)
+            SessionEvent::Unsupported(FIRST_ID),
+            SessionEvent::Unsupported(SECOND_ID)
         ]
     );
 }
@@ -243,179 +247,179 @@ fn instructions_end_when_the_agent_drops_the_capability() {
 #[test]
 fn a_push_offers_configurations_that_are_in_use_or_failed() {
     for status in [APPLIED, FAILED] {
-        let mut dialogue = Dialogue::with_unknown_agent();
-        dialogue.session.set_desired(Some(A));
-        assert_eq!(dialogue.reply_to(full_report(0).status(&A, status)), ACK);
-        dialogue.session.push_config(ONE).unwrap();
-        dialogue.session.push_config(TWO).unwrap();
-        let pushed = dialogue.session.next_push(dialogue.now_ms).unwrap();
+        let mut test = TestSession::with_unknown_agent();
+        test.session.set_desired(Some(A));
+        assert_eq!(test.reply_to(full_report(0).status(&A, status)), ACK);
+        test.session.push_config(FIRST_ID).unwrap();
+        test.session.push_config(SECOND_ID).unwrap();
+        let pushed = test.session.next_push(test.now_ms).unwrap();
         assert_eq!(
             (pushed.offer, pushed.marks.as_slice()),
-            (Some(A), [ONE, TWO].as_slice())
+            (Some(A), [FIRST_ID, SECOND_ID].as_slice())
         );
-        assert_eq!(dialogue.next_push(), None);
+        assert_eq!(test.next_push(), None);
     }
 }
 
-fn with_push_sent(bits: u64) -> Dialogue {
-    let mut dialogue = Dialogue::with_unknown_agent();
-    dialogue.session.set_desired(Some(A));
-    dialogue.reply_to(full_report(0).bits(bits).status(&A, APPLIED));
-    dialogue.session.push_config(ONE).unwrap();
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    dialogue
+fn with_push_sent(capabilities: u64) -> TestSession {
+    let mut test = TestSession::with_unknown_agent();
+    test.session.set_desired(Some(A));
+    test.reply_to(
+        full_report(0)
+            .capabilities(capabilities)
+            .status(&A, APPLIED),
+    );
+    test.session.push_config(FIRST_ID).unwrap();
+    assert_eq!(test.next_push(), Some(offer(A)));
+    test
 }
 
 #[test]
 fn a_push_succeeds_if_the_configuration_is_in_use_a_minute_later() {
-    let mut dialogue = with_push_sent(BITS);
-    assert_eq!(dialogue.advance(PUSH_CONFIRM_MS - 1), []);
-    assert_eq!(dialogue.advance(1), [SessionEvent::PushSucceeded(ONE)]);
-    assert!(dialogue.session.is_idle());
+    let mut test = with_push_sent(CAPABILITIES);
+    assert_eq!(test.advance(PUSH_CONFIRM_MS - 1), []);
+    assert_eq!(test.advance(1), [SessionEvent::PushSucceeded(FIRST_ID)]);
+    assert!(test.session.is_idle());
 }
 
 /// A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
 #[test]
 fn a_push_to_an_agent_that_stays_unhealthy_fails() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
+    assert_eq!(test.next_push(), Some(offer(A)));
     let mut unhealthy_report = heartbeat(1).health(false).status(&A, FAILED);
     unhealthy_report.0.health.as_mut().unwrap().last_error = "exit code 1".to_owned();
-    assert_eq!(dialogue.reply_to(unhealthy_report), ACK);
+    assert_eq!(test.reply_to(unhealthy_report), ACK);
     for number in [2, 3] {
-        dialogue.session.push_config(ONE).unwrap();
-        assert_eq!(dialogue.next_push(), Some(offer(A)));
-        assert_eq!(
-            dialogue.reply_to(heartbeat(number).status(&A, APPLIED)),
-            ACK
-        );
+        test.session.push_config(FIRST_ID).unwrap();
+        assert_eq!(test.next_push(), Some(offer(A)));
+        assert_eq!(test.reply_to(heartbeat(number).status(&A, APPLIED)), ACK);
         let text = "still unhealthy: exit code 1".to_owned();
-        let ended = dialogue.advance(PUSH_CONFIRM_MS);
-        assert_eq!(ended, [SessionEvent::PushFailed(ONE, text)]);
+        let events = test.advance(PUSH_CONFIRM_MS);
+        assert_eq!(events, [SessionEvent::PushFailed(FIRST_ID, text)]);
         assert_eq!(
-            dialogue.next_push(),
+            test.next_push(),
             None,
-            "it is not offered automatically"
+            "the failed configuration should not be offered automatically"
         );
     }
-    dialogue.session.push_config(ONE).unwrap();
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    assert_eq!(dialogue.reply_to(heartbeat(4).health(true)), ACK);
-    let ended = dialogue.advance(PUSH_CONFIRM_MS);
-    assert_eq!(ended, [SessionEvent::PushSucceeded(ONE)]);
+    test.session.push_config(FIRST_ID).unwrap();
+    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.reply_to(heartbeat(4).health(true)), ACK);
+    let events = test.advance(PUSH_CONFIRM_MS);
+    assert_eq!(events, [SessionEvent::PushSucceeded(FIRST_ID)]);
     assert_eq!(
-        dialogue.next_push(),
+        test.next_push(),
         None,
-        "it runs the desired configuration"
+        "the agent runs the desired configuration"
     );
 }
 
 #[test]
 fn a_push_fails_immediately_with_the_error_of_the_agent() {
-    let mut dialogue = with_push_sent(BITS);
-    dialogue.reply_to(heartbeat(1).status(&B, FAILED));
-    assert_eq!(dialogue.events, [], "another hash");
-    dialogue.reply_to(heartbeat(2).status(&A, FAILED));
+    let mut test = with_push_sent(CAPABILITIES);
+    test.reply_to(heartbeat(1).status(&B, FAILED));
     assert_eq!(
-        dialogue.events,
-        [SessionEvent::PushFailed(ONE, "broken".to_owned())]
+        test.events,
+        [],
+        "a failure of another hash should be ignored"
+    );
+    test.reply_to(heartbeat(2).status(&A, FAILED));
+    assert_eq!(
+        test.events,
+        [SessionEvent::PushFailed(FIRST_ID, "broken".to_owned())]
     );
 }
 
 #[test]
 fn a_push_without_a_status_is_unconfirmed_if_the_agent_reports_statuses() {
-    let mut dialogue = with_push_sent(BITS);
-    dialogue.reply_to(heartbeat(1).status(&B, APPLIED));
+    let mut test = with_push_sent(CAPABILITIES);
+    test.reply_to(heartbeat(1).status(&B, APPLIED));
     assert_eq!(
-        dialogue.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushUnconfirmed(ONE)]
+        test.advance(PUSH_CONFIRM_MS),
+        [SessionEvent::PushUnconfirmed(FIRST_ID)]
     );
 
-    let mut dialogue = with_push_sent(BITS & !agent::REPORTS_REMOTE_CONFIG);
+    let mut test = with_push_sent(CAPABILITIES & !agent::REPORTS_REMOTE_CONFIG);
     assert_eq!(
-        dialogue.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushSucceeded(ONE)]
+        test.advance(PUSH_CONFIRM_MS),
+        [SessionEvent::PushSucceeded(FIRST_ID)]
     );
 }
 
 #[test]
 fn a_push_lost_with_its_connection_is_sent_on_the_next() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.push_config(ONE).unwrap();
-    dialogue.delivers = false;
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    dialogue.reconnect();
-    dialogue.delivers = true;
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
+    test.session.push_config(FIRST_ID).unwrap();
+    test.confirms_writes = false;
+    assert_eq!(test.next_push(), Some(offer(A)));
+    test.reconnect();
+    test.confirms_writes = true;
+    assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLIED)), offer(A));
     assert_eq!(
-        dialogue.reply_to(heartbeat(1).status(&A, APPLIED)),
-        offer(A)
-    );
-    assert_eq!(
-        dialogue.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushSucceeded(ONE)]
+        test.advance(PUSH_CONFIRM_MS),
+        [SessionEvent::PushSucceeded(FIRST_ID)]
     );
 }
 
 #[test]
 fn a_push_that_is_too_large_fails() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.push_config(ONE).unwrap();
-    dialogue.delivers = false;
-    assert_eq!(dialogue.next_push(), Some(offer(A)));
-    dialogue.session.offer_discarded(A);
-    assert_eq!(dialogue.session.poll_timeout(), Some(0));
-    let events = dialogue.advance(0);
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
+    test.session.push_config(FIRST_ID).unwrap();
+    test.confirms_writes = false;
+    assert_eq!(test.next_push(), Some(offer(A)));
+    test.session.offer_discarded(A);
+    assert_eq!(test.session.poll_timeout(), Some(0));
+    let events = test.advance(0);
     assert!(
-        matches!(events.as_slice(), [SessionEvent::PushFailed(ONE, text)] if text.contains("limit")),
+        matches!(events.as_slice(), [SessionEvent::PushFailed(FIRST_ID, text)] if text.contains("limit")),
         "{events:?}"
     );
 }
 
 #[test]
 fn a_push_known_to_be_too_large_fails_without_being_sent() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
-    dialogue.session.offer_discarded(A);
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
+    test.session.offer_discarded(A);
     for number in 0..16 {
-        dialogue.session.push_config(InstructionId(number)).unwrap();
+        test.session.push_config(InstructionId(number)).unwrap();
     }
     assert_eq!(
-        dialogue.session.push_config(ONE),
+        test.session.push_config(FIRST_ID),
         Err(InstructionError::MailboxFull)
     );
-    assert_eq!(dialogue.next_push(), None);
-    assert_eq!(dialogue.session.poll_timeout(), Some(0));
-    let events = dialogue.advance(0);
+    assert_eq!(test.next_push(), None);
+    assert_eq!(test.session.poll_timeout(), Some(0));
+    let events = test.advance(0);
     assert_eq!(events.len(), 16);
     assert!(matches!(
         events[0],
         SessionEvent::PushFailed(InstructionId(0), _)
     ));
-    assert_eq!(dialogue.session.push_config(ONE), Ok(()));
+    assert_eq!(test.session.push_config(FIRST_ID), Ok(()));
 }
 
 /// Waiting instructions are never sent after the agent moved to another node, but their results are reported.
 #[test]
 fn waiting_instructions_are_not_sent_after_the_session_ended() {
     for moved in [false, true] {
-        let mut dialogue = Dialogue::with_known_agent();
-        dialogue.session.set_desired(Some(A));
-        dialogue.session.restart(ONE).unwrap();
-        let written = dialogue.session.next_push(0).map(|push| push.marks);
-        dialogue
-            .session
-            .written(None, &written.unwrap_or_default(), 0);
-        dialogue.session.restart(TWO).unwrap();
-        let events = dialogue.session.abandon_instructions(moved);
-        let confirmed = events.contains(&SessionEvent::RestartConfirmed(ONE));
+        let mut test = TestSession::with_known_agent();
+        test.session.set_desired(Some(A));
+        test.session.restart(FIRST_ID).unwrap();
+        let written = test.session.next_push(0).map(|push| push.marks);
+        test.session.written(None, &written.unwrap_or_default(), 0);
+        test.session.restart(SECOND_ID).unwrap();
+        let events = test.session.abandon_instructions(moved);
+        let confirmed = events.contains(&SessionEvent::RestartConfirmed(FIRST_ID));
         assert_eq!(confirmed, moved, "{events:?}");
-        assert!(events.contains(&SessionEvent::RestartUnconfirmed(TWO)));
-        dialogue.session.set_owned(true);
-        assert_eq!(dialogue.session.can_drop(), moved);
-        let after = dialogue.session.next_push(0);
+        assert!(events.contains(&SessionEvent::RestartUnconfirmed(SECOND_ID)));
+        test.session.set_owned(true);
+        assert_eq!(test.session.can_drop(), moved);
+        let after = test.session.next_push(0);
         assert!(after.is_none_or(|push| push.offer.is_some()));
     }
 }

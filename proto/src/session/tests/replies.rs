@@ -1,21 +1,21 @@
-//! Groups G, H, T and U: replies, reports, capabilities, components and disconnects.
+//! Tests of replies, reports, capabilities, components and disconnects (conformance groups G, H, T and U).
 
 use super::*;
 
-/// C-083, C-085, C-087, C-211: the smallest complete reply. `Dialogue` compares the whole message.
+/// C-083, C-085, C-087, C-211: the smallest complete reply. `TestSession` compares the whole message.
 #[test]
 fn a_heartbeat_is_only_acknowledged() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
-    assert_eq!(dialogue.report, None);
-    assert_eq!(dialogue.events, []);
-    assert_eq!(dialogue.session.poll_timeout(), None);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
+    assert_eq!(test.report, None);
+    assert_eq!(test.events, []);
+    assert_eq!(test.session.poll_timeout(), None);
 }
 
 /// C-091, C-092, C-093: the report contains exactly the parts of the message.
 #[test]
 fn a_report_only_has_the_parts_of_the_message() {
-    let mut dialogue = Dialogue::with_unknown_agent();
+    let mut test = TestSession::with_unknown_agent();
     let mut sent = full_report(0).components(b"h");
     sent.0.effective_config = Some(wire::EffectiveConfig::default());
     sent.0.package_statuses = Some(wire::PackageStatuses::default());
@@ -23,10 +23,10 @@ fn a_report_only_has_the_parts_of_the_message() {
     sent.0.custom_message = Some(wire::CustomMessage::default());
     sent.0.connection_settings_status = Some(wire::ConnectionSettingsStatus::default());
     let message = sent.0.clone();
-    dialogue.reply_to(sent);
+    test.reply_to(sent);
     let expected = Report {
         description: message.agent_description,
-        capabilities: Some(BITS),
+        capabilities: Some(CAPABILITIES),
         health: message.health,
         effective_config: message.effective_config,
         remote_config_status: message.remote_config_status,
@@ -36,12 +36,12 @@ fn a_report_only_has_the_parts_of_the_message() {
         available_components: message.available_components,
         connection_settings_status: message.connection_settings_status,
     };
-    assert_eq!(dialogue.report.as_deref(), Some(&expected));
+    assert_eq!(test.report.as_deref(), Some(&expected));
 
-    dialogue.reply_to(heartbeat(1).health(false));
+    test.reply_to(heartbeat(1).health(false));
     let health = Some(wire::ComponentHealth::default());
     assert_eq!(
-        dialogue.report.as_deref(),
+        test.report.as_deref(),
         Some(&Report {
             health,
             ..Report::default()
@@ -52,35 +52,34 @@ fn a_report_only_has_the_parts_of_the_message() {
 /// C-046, C-080, C-081.
 #[test]
 fn capabilities_are_reported_if_they_changed_and_are_not_zero() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.reply_to(heartbeat(1).bits(0));
+    let mut test = TestSession::with_known_agent();
+    test.reply_to(heartbeat(1).capabilities(0));
     assert_eq!(
-        (dialogue.report.take(), dialogue.session.capabilities()),
-        (None, BITS)
+        (test.report.take(), test.session.capabilities()),
+        (None, CAPABILITIES)
     );
-    dialogue.reply_to(heartbeat(2).bits(u64::MAX - 1));
+    test.reply_to(heartbeat(2).capabilities(u64::MAX - 1));
     let capabilities = Some(u64::MAX - 1);
     assert_eq!(
-        dialogue.report.as_deref(),
+        test.report.as_deref(),
         Some(&Report {
             capabilities,
             ..Report::default()
         })
     );
-    assert_eq!(dialogue.session.capabilities(), u64::MAX - 1);
+    assert_eq!(test.session.capabilities(), u64::MAX - 1);
 }
 
 /// C-181, C-250: unsupported requests are acknowledged.
 #[test]
 fn a_request_for_settings_and_an_unknown_custom_message_are_acknowledged() {
-    let mut dialogue = Dialogue::with_known_agent();
+    let mut test = TestSession::with_known_agent();
     let mut sent = heartbeat(1).health(true);
     sent.0.connection_settings_request = Some(wire::ConnectionSettingsRequest::default());
     sent.0.custom_message = Some(wire::CustomMessage::default());
-    assert_eq!(dialogue.reply_to(sent), ACK);
+    assert_eq!(test.reply_to(sent), ACK);
     assert!(
-        dialogue
-            .report
+        test.report
             .is_some_and(|report| report.health.is_some() && report.custom_message.is_some())
     );
 }
@@ -88,47 +87,47 @@ fn a_request_for_settings_and_an_unknown_custom_message_are_acknowledged() {
 /// C-255, C-256, C-257, C-258.
 #[test]
 fn a_component_list_is_requested_once_per_hash_and_connection() {
-    let bits = BITS | agent::REPORTS_AVAILABLE_COMPONENTS;
-    let with_hash = |number: u64, hash: &[u8]| heartbeat(number).bits(bits).components(hash);
-    let mut dialogue = Dialogue::with_known_agent();
+    let capabilities = CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS;
+    let with_hash = |number: u64, hash: &[u8]| {
+        heartbeat(number)
+            .capabilities(capabilities)
+            .components(hash)
+    };
+    let mut test = TestSession::with_known_agent();
     assert_eq!(
-        dialogue.reply_to(heartbeat(1).components(b"one")),
+        test.reply_to(heartbeat(1).components(b"one")),
         ACK,
-        "without the bit"
+        "the agent lacks the capability"
     );
-    assert_eq!(dialogue.reply_to(with_hash(2, b"")), ACK, "without a hash");
-    assert_eq!(dialogue.reply_to(with_hash(3, b"one")), COMPONENTS);
-    assert_eq!(dialogue.events, [SessionEvent::ComponentsRequested]);
-    assert_eq!(dialogue.reply_to(with_hash(4, b"one")), ACK);
-    assert_eq!(dialogue.reply_to(with_hash(5, b"two")), COMPONENTS);
-    dialogue.components_known = true;
-    assert_eq!(dialogue.reply_to(with_hash(6, b"three")), ACK);
-    dialogue.components_known = false;
-    dialogue.reconnect();
-    assert_eq!(dialogue.reply_to(with_hash(7, b"two")), COMPONENTS);
+    assert_eq!(test.reply_to(with_hash(2, b"")), ACK, "without a hash");
+    assert_eq!(test.reply_to(with_hash(3, b"one")), COMPONENTS);
+    assert_eq!(test.events, [SessionEvent::ComponentsRequested]);
+    assert_eq!(test.reply_to(with_hash(4, b"one")), ACK);
+    assert_eq!(test.reply_to(with_hash(5, b"two")), COMPONENTS);
+    test.components_known = true;
+    assert_eq!(test.reply_to(with_hash(6, b"three")), ACK);
+    test.components_known = false;
+    test.reconnect();
+    assert_eq!(test.reply_to(with_hash(7, b"two")), COMPONENTS);
     let mut list = with_hash(8, b"four");
     let components = list.0.available_components.as_mut().unwrap();
     components
         .components
         .insert("otlp".to_owned(), wire::ComponentDetails::default());
-    assert_eq!(
-        dialogue.reply_to(list),
-        ACK,
-        "the message contains the list"
-    );
+    assert_eq!(test.reply_to(list), ACK, "the message contains the list");
 }
 
 /// C-260: the full state includes the component list.
 #[test]
 fn the_component_list_is_not_requested_with_the_full_state() {
-    let bits = BITS | agent::REPORTS_AVAILABLE_COMPONENTS;
-    let mut dialogue = Dialogue::with_unknown_agent();
+    let capabilities = CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS;
+    let mut test = TestSession::with_unknown_agent();
     assert_eq!(
-        dialogue.reply_to(heartbeat(7).bits(bits).components(b"one")),
+        test.reply_to(heartbeat(7).capabilities(capabilities).components(b"one")),
         FULL_STATE
     );
     assert_eq!(
-        dialogue.reply_to(full_report(8).bits(bits).components(b"one")),
+        test.reply_to(full_report(8).capabilities(capabilities).components(b"one")),
         COMPONENTS
     );
 }
@@ -136,71 +135,71 @@ fn the_component_list_is_not_requested_with_the_full_state() {
 /// C-088, C-263, C-264, C-267.
 #[test]
 fn a_disconnect_message_is_fully_processed_and_a_later_message_reconnects() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.set_desired(Some(A));
+    let mut test = TestSession::with_known_agent();
+    test.session.set_desired(Some(A));
     let incoming = decode_http(Bytes::from(
         heartbeat(1).health(false).goodbye().0.encode_to_vec(),
     ))
     .unwrap();
-    let handled = dialogue.session.handle_message(
+    let outcome = test.session.handle_message(
         incoming,
         &mut MessageContext {
             now_ms: 0,
-            connection: dialogue.connection,
-            transport: dialogue.transport,
+            connection: test.connection,
+            transport: test.transport,
             new_uid: None,
             full_state_allowed: &mut || true,
             components_known: &|_| true,
         },
     );
-    assert!(handled.goodbye && handled.report.is_some_and(|report| report.health.is_some()));
-    assert_eq!(handled.reply.offer, None);
-    assert_eq!(dialogue.next_push(), None);
-    assert_eq!(dialogue.session.connection(), None);
-    assert!(dialogue.session.can_drop());
-    assert_eq!(dialogue.reply_to(heartbeat(2)), offer(A));
-    assert_eq!(dialogue.session.connection(), Some(dialogue.connection));
-    assert!(!dialogue.session.can_drop());
+    assert!(outcome.goodbye && outcome.report.is_some_and(|report| report.health.is_some()));
+    assert_eq!(outcome.reply.offer, None);
+    assert_eq!(test.next_push(), None);
+    assert_eq!(test.session.connection(), None);
+    assert!(test.session.can_drop());
+    assert_eq!(test.reply_to(heartbeat(2)), offer(A));
+    assert_eq!(test.session.connection(), Some(test.connection));
+    assert!(!test.session.can_drop());
 }
 
 /// C-266.
 #[test]
 fn the_delayed_end_of_an_older_connection_changes_nothing() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.connection = ConnectionKey(2);
-    dialogue.reply_to(heartbeat(1));
-    dialogue.session.connection_lost(ConnectionKey(1));
-    assert_eq!(dialogue.session.connection(), Some(ConnectionKey(2)));
-    dialogue.session.connection_lost(ConnectionKey(2));
-    assert_eq!(dialogue.session.connection(), None);
+    let mut test = TestSession::with_known_agent();
+    test.connection = ConnectionKey(2);
+    test.reply_to(heartbeat(1));
+    test.session.connection_lost(ConnectionKey(1));
+    assert_eq!(test.session.connection(), Some(ConnectionKey(2)));
+    test.session.connection_lost(ConnectionKey(2));
+    assert_eq!(test.session.connection(), None);
 }
 
-/// C-064, C-065: the reply has the old uid in field 1.
+/// C-064, C-065: the reply has the old uid in `instance_uid`.
 #[test]
 fn a_new_uid_is_assigned_in_a_reply_to_the_old_one() {
-    let mut dialogue = Dialogue::with_unknown_agent();
-    dialogue.transport = Transport::Http;
-    let fresh = InstanceUid::from_u128(42);
+    let mut test = TestSession::with_unknown_agent();
+    test.transport = Transport::Http;
+    let new_uid = InstanceUid::from_u128(42);
     let incoming = decode_http(Bytes::from(full_report(0).0.encode_to_vec())).unwrap();
-    let handled = dialogue.session.handle_message(
+    let outcome = test.session.handle_message(
         incoming,
         &mut MessageContext {
             now_ms: 0,
-            connection: dialogue.connection,
-            transport: dialogue.transport,
-            new_uid: Some(fresh),
+            connection: test.connection,
+            transport: test.transport,
+            new_uid: Some(new_uid),
             full_state_allowed: &mut || true,
             components_known: &|_| true,
         },
     );
-    let message = handled.reply.message;
+    let message = outcome.reply.message;
     assert_eq!(message.instance_uid, UID.as_bytes().as_slice());
     assert_eq!(
         message.agent_identification.unwrap().new_instance_uid,
-        fresh.as_bytes().as_slice()
+        new_uid.as_bytes().as_slice()
     );
     let mut sent = heartbeat(1);
-    sent.0.instance_uid = Bytes::copy_from_slice(fresh.as_bytes());
-    assert_eq!(dialogue.reply_to(sent), ACK);
-    assert_eq!(dialogue.session.uid(), fresh);
+    sent.0.instance_uid = Bytes::copy_from_slice(new_uid.as_bytes());
+    assert_eq!(test.reply_to(sent), ACK);
+    assert_eq!(test.session.uid(), new_uid);
 }

@@ -1,4 +1,4 @@
-//! Group I: sequence numbers, repetitions, and requests for the full state.
+//! Tests of sequence numbers, repeated messages, and requests for the full state (conformance group I).
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn known_agent(last_sequence: Option<u64>) -> StoredState {
     StoredState {
         known: true,
         last_sequence,
-        capabilities: BITS,
+        capabilities: CAPABILITIES,
         has_description: true,
         ..StoredState::default()
     }
@@ -14,36 +14,32 @@ fn known_agent(last_sequence: Option<u64>) -> StoredState {
 
 /// C-094.
 #[test]
-fn a_gap_causes_a_request() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
-    assert_eq!(dialogue.reply_to(heartbeat(3)), FULL_STATE);
+fn a_sequence_gap_causes_a_full_state_request() {
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
+    assert_eq!(test.reply_to(heartbeat(3)), FULL_STATE);
     assert_eq!(
-        dialogue.events,
+        test.events,
         [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
     );
-    assert_eq!(dialogue.reply_to(full_report(4)), ACK);
+    assert_eq!(test.reply_to(full_report(4)), ACK);
+    assert_eq!(test.reply_to(heartbeat(2)), FULL_STATE, "a lower number");
+    assert_eq!(test.reply_to(full_report(3)), ACK);
     assert_eq!(
-        dialogue.reply_to(heartbeat(2)),
-        FULL_STATE,
-        "a lower number"
-    );
-    assert_eq!(dialogue.reply_to(full_report(3)), ACK);
-    assert_eq!(
-        dialogue.reply_to(heartbeat(3)),
+        test.reply_to(heartbeat(3)),
         FULL_STATE,
         "the same number, other bytes"
     );
 }
 
-/// C-094: 2^64−1 → 0.
+/// C-094: a step from `u64::MAX` to 0 counts as a gap.
 #[test]
-fn the_numbers_do_not_wrap_around() {
-    let mut dialogue = Dialogue::with(&known_agent(Some(u64::MAX - 1)));
-    assert_eq!(dialogue.reply_to(heartbeat(u64::MAX)), ACK);
-    assert_eq!(dialogue.reply_to(heartbeat(0)), FULL_STATE);
+fn sequence_numbers_do_not_wrap_around() {
+    let mut test = TestSession::from_stored(&known_agent(Some(u64::MAX - 1)));
+    assert_eq!(test.reply_to(heartbeat(u64::MAX)), ACK);
+    assert_eq!(test.reply_to(heartbeat(0)), FULL_STATE);
     assert_eq!(
-        dialogue.events,
+        test.events,
         [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
     );
 }
@@ -51,40 +47,36 @@ fn the_numbers_do_not_wrap_around() {
 /// C-098, C-099.
 #[test]
 fn one_gap_causes_one_request() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(heartbeat(5)), FULL_STATE);
-    assert_eq!(dialogue.reply_to(heartbeat(6)), ACK);
-    assert_eq!(dialogue.reply_to(heartbeat(7)), ACK);
-    assert_eq!(dialogue.reply_to(full_report(8)), ACK);
-    dialogue.now_ms += FULL_STATE_MAX_MS;
-    assert_eq!(dialogue.reply_to(heartbeat(9)), ACK);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(heartbeat(5)), FULL_STATE);
+    assert_eq!(test.reply_to(heartbeat(6)), ACK);
+    assert_eq!(test.reply_to(heartbeat(7)), ACK);
+    assert_eq!(test.reply_to(full_report(8)), ACK);
+    test.now_ms += FULL_STATE_MAX_MS;
+    assert_eq!(test.reply_to(heartbeat(9)), ACK);
 }
 
 /// C-100: an agent that cannot send its full state is asked with increasing delays.
 #[test]
 fn an_unanswered_request_is_repeated_with_doubling_delays() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(heartbeat(2)), FULL_STATE);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(heartbeat(2)), FULL_STATE);
     let mut number = 2;
     for wait_s in [5, 10, 20, 40, 80, 160, 320, 600, 600] {
-        dialogue.now_ms += wait_s * 1_000 - 1;
+        test.now_ms += wait_s * 1_000 - 1;
+        number += 1;
+        assert_eq!(test.reply_to(heartbeat(number)), ACK, "before {wait_s} s");
+        test.now_ms += 1;
         number += 1;
         assert_eq!(
-            dialogue.reply_to(heartbeat(number)),
-            ACK,
-            "before {wait_s} s"
-        );
-        dialogue.now_ms += 1;
-        number += 1;
-        assert_eq!(
-            dialogue.reply_to(heartbeat(number)),
+            test.reply_to(heartbeat(number)),
             FULL_STATE,
             "after {wait_s} s"
         );
     }
-    assert_eq!(dialogue.reply_to(full_report(number + 1)), ACK);
+    assert_eq!(test.reply_to(full_report(number + 1)), ACK);
     assert_eq!(
-        dialogue.reply_to(heartbeat(number + 3)),
+        test.reply_to(heartbeat(number + 3)),
         FULL_STATE,
         "after an answer, the next gap causes an immediate request"
     );
@@ -93,22 +85,22 @@ fn an_unanswered_request_is_repeated_with_doubling_delays() {
 /// If every message of a client is a gap, not every reply requests the full state.
 #[test]
 fn a_client_without_valid_numbers_is_not_asked_in_every_reply() {
-    let mut dialogue = Dialogue::with_known_agent();
-    let flagged = (0..20).filter(|step: &u64| {
-        dialogue.now_ms += 100;
-        dialogue.reply_to(described(1).health(step.is_multiple_of(2))) == FULL_STATE
+    let mut test = TestSession::with_known_agent();
+    let requests = (0..20).filter(|step: &u64| {
+        test.now_ms += 100;
+        test.reply_to(with_description(1).health(step.is_multiple_of(2))) == FULL_STATE
     });
-    assert_eq!(flagged.count(), 1);
+    assert_eq!(requests.count(), 1);
 }
 
 /// C-096.
 #[test]
 fn a_gap_with_a_full_report_causes_no_request() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(full_report(9)), ACK);
-    assert_eq!(dialogue.events, [SessionEvent::GapSeen]);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(full_report(9)), ACK);
+    assert_eq!(test.events, [SessionEvent::GapSeen]);
     assert_eq!(
-        dialogue.reply_to(described(19)),
+        test.reply_to(with_description(19)),
         FULL_STATE,
         "health and status are missing"
     );
@@ -117,161 +109,167 @@ fn a_gap_with_a_full_report_causes_no_request() {
 /// C-113.
 #[test]
 fn only_announced_parts_are_required() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(described(9).bits(0x1)), ACK);
-    assert_eq!(dialogue.reply_to(described(19).bits(0x5)), FULL_STATE);
-    let mut effective = described(29).bits(0x5);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(with_description(9).capabilities(0x1)), ACK);
+    assert_eq!(
+        test.reply_to(with_description(19).capabilities(0x5)),
+        FULL_STATE
+    );
+    let mut effective = with_description(29).capabilities(0x5);
     effective.0.effective_config = Some(wire::EffectiveConfig::default());
-    assert_eq!(dialogue.reply_to(effective), ACK);
+    assert_eq!(test.reply_to(effective), ACK);
 }
 
 /// C-097.
 #[test]
 fn a_restart_causes_no_request() {
-    let mut dialogue = Dialogue::with_known_agent();
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
-    assert_eq!(dialogue.reply_to(described(0)), ACK);
-    assert_eq!(dialogue.events, []);
-    assert!(dialogue.report.is_some());
-    assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
+    let mut test = TestSession::with_known_agent();
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
+    assert_eq!(test.reply_to(with_description(0)), ACK);
+    assert_eq!(test.events, []);
+    assert!(test.report.is_some());
+    assert_eq!(test.reply_to(heartbeat(1)), ACK);
 }
 
 /// C-095.
 #[test]
 fn an_unknown_agent_is_asked_unless_it_sends_its_full_state() {
     assert_eq!(
-        Dialogue::with_unknown_agent().reply_to(heartbeat(57)),
+        TestSession::with_unknown_agent().reply_to(heartbeat(57)),
         FULL_STATE
     );
     assert_eq!(
-        Dialogue::with_unknown_agent().reply_to(heartbeat(0)),
+        TestSession::with_unknown_agent().reply_to(heartbeat(0)),
         FULL_STATE
     );
     assert_eq!(
-        Dialogue::with_unknown_agent().reply_to(described(1)),
+        TestSession::with_unknown_agent().reply_to(with_description(1)),
         FULL_STATE
     );
-    assert_eq!(Dialogue::with_unknown_agent().reply_to(described(0)), ACK);
     assert_eq!(
-        Dialogue::with_unknown_agent().reply_to(full_report(57)),
+        TestSession::with_unknown_agent().reply_to(with_description(0)),
+        ACK
+    );
+    assert_eq!(
+        TestSession::with_unknown_agent().reply_to(full_report(57)),
         ACK
     );
 }
 
-/// C-101, C-102: after a clean end, the next number is known. After a crash, it is adopted and the full state is
-/// requested.
+/// C-101, C-102: after a clean end, the next sequence number is known. After a node crashed, the session accepts any
+/// number and requests the full state.
 #[test]
 fn a_known_agent_continues_its_sequence() {
     assert_eq!(
-        Dialogue::with(&known_agent(Some(7))).reply_to(heartbeat(8)),
+        TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(8)),
         ACK
     );
     assert_eq!(
-        Dialogue::with(&known_agent(Some(7))).reply_to(heartbeat(9)),
+        TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(9)),
         FULL_STATE
     );
-    let mut adopted = Dialogue::with(&known_agent(None));
-    assert_eq!(adopted.reply_to(heartbeat(9)), FULL_STATE);
+    let mut after_crash = TestSession::from_stored(&known_agent(None));
+    assert_eq!(after_crash.reply_to(heartbeat(9)), FULL_STATE);
     assert_eq!(
-        adopted.events,
+        after_crash.events,
         [SessionEvent::FullStateRequested],
         "without a previous number there is no gap"
     );
-    assert_eq!(adopted.reply_to(heartbeat(10)), ACK);
+    assert_eq!(after_crash.reply_to(heartbeat(10)), ACK);
     assert_eq!(
-        Dialogue::with(&known_agent(None)).reply_to(full_report(9)),
+        TestSession::from_stored(&known_agent(None)).reply_to(full_report(9)),
         ACK
     );
     assert_eq!(
-        Dialogue::with(&known_agent(None)).reply_to(described(0)),
+        TestSession::from_stored(&known_agent(None)).reply_to(with_description(0)),
         ACK
     );
 }
 
 #[test]
 fn a_missing_description_is_requested() {
-    let mut dialogue = Dialogue::with(&StoredState {
+    let mut test = TestSession::from_stored(&StoredState {
         has_description: false,
         ..known_agent(Some(7))
     });
-    assert_eq!(dialogue.reply_to(heartbeat(8)), FULL_STATE);
-    assert_eq!(dialogue.reply_to(described(9)), ACK);
+    assert_eq!(test.reply_to(heartbeat(8)), FULL_STATE);
+    assert_eq!(test.reply_to(with_description(9)), ACK);
 }
 
 /// C-310: if the budget is exhausted, the request follows with a later message.
 #[test]
 fn a_request_beyond_the_budget_is_made_later() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.full_state_allowed = false;
-    assert_eq!(dialogue.reply_to(heartbeat(5)), ACK);
-    assert_eq!(dialogue.reply_to(heartbeat(6)), ACK);
-    dialogue.full_state_allowed = true;
-    assert_eq!(dialogue.reply_to(heartbeat(7)), FULL_STATE);
+    let mut test = TestSession::with_known_agent();
+    test.full_state_allowed = false;
+    assert_eq!(test.reply_to(heartbeat(5)), ACK);
+    assert_eq!(test.reply_to(heartbeat(6)), ACK);
+    test.full_state_allowed = true;
+    assert_eq!(test.reply_to(heartbeat(7)), FULL_STATE);
 }
 
 #[test]
 fn the_full_state_is_requested_after_a_body_was_lost() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.session.request_full_state();
-    assert_eq!(dialogue.reply_to(heartbeat(1)), FULL_STATE);
-    assert_eq!(dialogue.reply_to(full_report(2)), ACK);
+    let mut test = TestSession::with_known_agent();
+    test.session.request_full_state();
+    assert_eq!(test.reply_to(heartbeat(1)), FULL_STATE);
+    assert_eq!(test.reply_to(full_report(2)), ACK);
 }
 
 /// C-295, C-296, C-083.
 #[test]
 fn a_repeated_message_gets_a_reply_and_has_no_effect() {
-    let mut dialogue = Dialogue::with_known_agent();
+    let mut test = TestSession::with_known_agent();
     let mut sent = heartbeat(1).health(false);
     sent.0.custom_message = Some(wire::CustomMessage::default());
-    assert_eq!(dialogue.reply_to(sent.clone()), ACK);
-    assert!(dialogue.report.is_some());
+    assert_eq!(test.reply_to(sent.clone()), ACK);
+    assert!(test.report.is_some());
     for _ in 0..3 {
-        assert_eq!(dialogue.reply_to(sent.clone()), ACK);
+        assert_eq!(test.reply_to(sent.clone()), ACK);
         assert_eq!(
-            (dialogue.report.take(), dialogue.events.as_slice()),
+            (test.report.take(), test.events.as_slice()),
             (None, [].as_slice())
         );
     }
-    assert_eq!(dialogue.reply_to(heartbeat(2)), ACK);
+    assert_eq!(test.reply_to(heartbeat(2)), ACK);
 }
 
 /// C-103: after a reconnect, older clients repeat everything but health and continue the sequence.
 #[test]
 fn a_full_report_in_sequence_is_not_a_gap() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.reconnect();
-    assert_eq!(dialogue.reply_to(described(1)), ACK);
-    assert!(dialogue.report.is_some());
+    let mut test = TestSession::with_known_agent();
+    test.reconnect();
+    assert_eq!(test.reply_to(with_description(1)), ACK);
+    assert!(test.report.is_some());
 }
 
 /// C-310: the request is also pushed, so that it does not depend on the timing of heartbeats.
 #[test]
 fn a_delayed_request_is_pushed_once() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.full_state_allowed = false;
-    assert_eq!(dialogue.reply_to(heartbeat(5)), ACK);
-    let now_ms = dialogue.now_ms;
-    assert!(!dialogue.session.push_full_state(now_ms, &mut || false));
-    assert_eq!(dialogue.next_push(), None);
-    assert!(dialogue.session.push_full_state(now_ms, &mut || true));
-    assert_eq!(dialogue.next_push(), Some(FULL_STATE));
-    assert!(!dialogue.session.push_full_state(now_ms, &mut || true));
-    assert_eq!(dialogue.next_push(), None);
-    assert_eq!(dialogue.reply_to(full_report(6)), ACK);
+    let mut test = TestSession::with_known_agent();
+    test.full_state_allowed = false;
+    assert_eq!(test.reply_to(heartbeat(5)), ACK);
+    let now_ms = test.now_ms;
+    assert!(!test.session.push_full_state(now_ms, &mut || false));
+    assert_eq!(test.next_push(), None);
+    assert!(test.session.push_full_state(now_ms, &mut || true));
+    assert_eq!(test.next_push(), Some(FULL_STATE));
+    assert!(!test.session.push_full_state(now_ms, &mut || true));
+    assert_eq!(test.next_push(), None);
+    assert_eq!(test.reply_to(full_report(6)), ACK);
 }
 
 #[test]
 fn no_request_is_pushed_after_a_full_report_or_a_disconnect() {
-    let mut dialogue = Dialogue::with_known_agent();
-    dialogue.full_state_allowed = false;
-    assert_eq!(dialogue.reply_to(heartbeat(5)), ACK);
-    let now_ms = dialogue.now_ms;
-    assert!(dialogue.session.push_full_state(now_ms, &mut || true));
-    assert_eq!(dialogue.reply_to(full_report(6)), ACK);
-    assert_eq!(dialogue.next_push(), None);
-    assert_eq!(dialogue.reply_to(heartbeat(9)), ACK);
-    assert!(dialogue.session.push_full_state(now_ms, &mut || true));
-    dialogue.reconnect();
-    assert_eq!(dialogue.next_push(), None);
-    assert!(!dialogue.session.push_full_state(now_ms, &mut || true));
+    let mut test = TestSession::with_known_agent();
+    test.full_state_allowed = false;
+    assert_eq!(test.reply_to(heartbeat(5)), ACK);
+    let now_ms = test.now_ms;
+    assert!(test.session.push_full_state(now_ms, &mut || true));
+    assert_eq!(test.reply_to(full_report(6)), ACK);
+    assert_eq!(test.next_push(), None);
+    assert_eq!(test.reply_to(heartbeat(9)), ACK);
+    assert!(test.session.push_full_state(now_ms, &mut || true));
+    test.reconnect();
+    assert_eq!(test.next_push(), None);
+    assert!(!test.session.push_full_state(now_ms, &mut || true));
 }

@@ -42,7 +42,7 @@ fn incoming(name: &str) -> Incoming {
 }
 
 /// The rows of the table in the README, without its header.
-fn table() -> Vec<Vec<String>> {
+fn readme_rows() -> Vec<Vec<String>> {
     let readme = fs::read_to_string(path("README.md")).unwrap();
     let rows = readme.lines().filter(|line| line.contains(".bin |"));
     let rows: Vec<Vec<String>> = rows
@@ -88,19 +88,19 @@ fn present_fields(message: &wire::AgentToServer) -> String {
 
 #[test]
 fn every_vector_matches_the_table() {
-    for row in table() {
+    for row in readme_rows() {
         let [_, name, bytes, sequence, capabilities, fields, _] = row.as_slice() else {
             panic!("the row does not match the header: {row:?}");
         };
         let message = incoming(name).message;
-        let found = [
+        let actual = [
             payload(name).len().to_string(),
             message.sequence_num.to_string(),
             format!("{:#x}", message.capabilities),
             present_fields(&message),
         ];
         assert_eq!(
-            found,
+            actual,
             [bytes, sequence, capabilities, fields].map(String::clone),
             "{name}"
         );
@@ -142,7 +142,7 @@ fn omitted_in_message(message: &wire::AgentToServer) -> usize {
 /// The schema contains all fields that these clients send, so encoding a message again loses nothing.
 #[test]
 fn the_schema_contains_all_fields_of_the_vectors() {
-    for row in table() {
+    for row in readme_rows() {
         let name = row[1].as_str();
         let message = incoming(name).message;
         let omitted = omitted_in_message(&message);
@@ -156,34 +156,30 @@ fn the_schema_contains_all_fields_of_the_vectors() {
 }
 
 /// Sends `prefix01.bin`, `prefix02.bin` and so on.
-fn send_all(dialogue: &mut Dialogue, prefix: &str, expected: &[Reply]) {
+fn send_all(test: &mut TestSession, prefix: &str, expected: &[Reply]) {
     for (index, expected) in expected.iter().enumerate() {
         let name = format!("{prefix}{:02}.bin", index + 1);
-        send(dialogue, &name, *expected);
+        send_and_check(test, &name, *expected);
     }
 }
 
-fn send(dialogue: &mut Dialogue, name: &str, expected: Reply) {
-    dialogue.now_ms += 1_000;
-    assert_eq!(
-        dialogue.reply_to_bytes(body(name).to_vec()),
-        expected,
-        "{name}"
-    );
-    assert!(!dialogue.events.contains(&SessionEvent::GapSeen), "{name}");
+fn send_and_check(test: &mut TestSession, name: &str, expected: Reply) {
+    test.now_ms += 1_000;
+    assert_eq!(test.reply_to_bytes(body(name).to_vec()), expected, "{name}");
+    assert!(!test.events.contains(&SessionEvent::GapSeen), "{name}");
 }
 
-fn over_http() -> Dialogue {
-    let mut dialogue = Dialogue::with_unknown_agent();
-    dialogue.transport = Transport::Http;
-    dialogue
+fn over_http() -> TestSession {
+    let mut test = TestSession::with_unknown_agent();
+    test.transport = Transport::Http;
+    test
 }
 
-/// C-255: the first message has only the hash, the second has the list.
+/// C-255: the first message has only the hash of the component list, and the second has the list.
 #[test]
 fn the_extension_is_served_without_a_gap() {
     send_all(
-        &mut Dialogue::with_unknown_agent(),
+        &mut TestSession::with_unknown_agent(),
         "ext-ws-in-",
         &[COMPONENTS, ACK, ACK, ACK, ACK],
     );
@@ -210,119 +206,116 @@ fn clients_over_http_are_served_without_a_gap() {
     }
 }
 
-/// C-102: after a reconnect, v0.23 continues with only the uid, sequence number and capabilities.
+/// C-102: after a reconnect, the v0.23 client continues with only the uid, sequence number and capabilities.
 #[test]
 fn a_reconnect_that_continues_the_sequence_is_not_a_gap() {
-    let mut dialogue = Dialogue::with_unknown_agent();
+    let mut test = TestSession::with_unknown_agent();
     send_all(
-        &mut dialogue,
+        &mut test,
         "agent23-ws-in-",
         &[COMPONENTS, ACK, ACK, ACK, ACK, ACK],
     );
-    send(&mut dialogue, "agent23-ws-msg-reassembled.bin", ACK);
-    dialogue.reconnect();
-    send(&mut dialogue, "agent23-ws-c002-in-01.bin", ACK);
-    send(&mut dialogue, "agent23-ws-c002-in-02.bin", ACK);
-    assert_eq!(dialogue.session.connection(), None, "it disconnected");
-    assert_eq!(dialogue.session.last_sequence(), Some(8));
+    send_and_check(&mut test, "agent23-ws-msg-reassembled.bin", ACK);
+    test.reconnect();
+    send_and_check(&mut test, "agent23-ws-c002-in-01.bin", ACK);
+    send_and_check(&mut test, "agent23-ws-c002-in-02.bin", ACK);
+    assert_eq!(test.session.connection(), None, "the agent disconnected");
+    assert_eq!(test.session.last_sequence(), Some(8));
 }
 
 /// The message with sequence number 7 is missing, which causes one request for the full state.
 #[test]
 fn a_message_lost_in_a_reconnect_is_a_gap() {
-    let mut dialogue = Dialogue::with_unknown_agent();
+    let mut test = TestSession::with_unknown_agent();
     send_all(
-        &mut dialogue,
+        &mut test,
         "agent22-ws-in-",
         &[COMPONENTS, ACK, ACK, ACK, ACK, ACK],
     );
-    send(&mut dialogue, "agent22-ws-msg-reassembled.bin", ACK);
-    dialogue.reconnect();
-    let lost = body("agent22-ws-c002-in-06.bin").to_vec();
-    assert_eq!(dialogue.reply_to_bytes(lost), FULL_STATE);
+    send_and_check(&mut test, "agent22-ws-msg-reassembled.bin", ACK);
+    test.reconnect();
+    let after_gap = body("agent22-ws-c002-in-06.bin").to_vec();
+    assert_eq!(test.reply_to_bytes(after_gap), FULL_STATE);
     assert_eq!(
-        dialogue.events,
+        test.events,
         [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
     );
-    send(&mut dialogue, "agent22-ws-c002-in-07.bin", ACK);
+    send_and_check(&mut test, "agent22-ws-c002-in-07.bin", ACK);
 }
 
 /// The hash reported in a vector.
-fn reported(name: &str) -> [u8; 32] {
+fn reported_hash(name: &str) -> [u8; 32] {
     let status = incoming(name).message.remote_config_status.unwrap();
     status.last_remote_config_hash.as_ref().try_into().unwrap()
 }
 
 /// A supervisor gets a working configuration, one that its collector rejects, the working one again, and a restart.
-/// The session must send the same messages at the same points, without a gap.
+///
+/// The session must send its offers and the command at the same points as in the recording, and detect no sequence gap.
 #[test]
 fn the_supervisor_is_offered_each_configuration_once() {
-    let good = reported("supervisor-in-04.bin");
-    let bad = reported("supervisor-in-12.bin");
-    let mut dialogue = Dialogue::with_unknown_agent();
+    let good = reported_hash("supervisor-in-04.bin");
+    let bad = reported_hash("supervisor-in-12.bin");
+    let mut test = TestSession::with_unknown_agent();
     let mut received = 0;
-    let mut next = |dialogue: &mut Dialogue, expected: Reply| {
+    let mut send_next = |test: &mut TestSession, expected: Reply| {
         received += 1;
-        send(
-            dialogue,
-            &format!("supervisor-in-{received:02}.bin"),
-            expected,
-        );
-        assert_eq!(dialogue.next_push(), None, "after {received}");
+        send_and_check(test, &format!("supervisor-in-{received:02}.bin"), expected);
+        assert_eq!(test.next_push(), None, "after {received}");
     };
 
-    next(&mut dialogue, COMPONENTS);
-    next(&mut dialogue, ACK);
-    next(&mut dialogue, ACK);
-    dialogue.session.set_desired(Some(good));
-    assert_eq!(dialogue.next_push(), Some(offer(good)));
+    send_next(&mut test, COMPONENTS);
+    send_next(&mut test, ACK);
+    send_next(&mut test, ACK);
+    test.session.set_desired(Some(good));
+    assert_eq!(test.next_push(), Some(offer(good)));
     for _ in 4..=11 {
-        next(&mut dialogue, ACK);
+        send_next(&mut test, ACK);
     }
 
-    dialogue.session.set_desired(Some(bad));
-    assert_eq!(dialogue.next_push(), Some(offer(bad)));
+    test.session.set_desired(Some(bad));
+    assert_eq!(test.next_push(), Some(offer(bad)));
     for _ in 12..=18 {
-        next(&mut dialogue, ACK);
+        send_next(&mut test, ACK);
     }
-    dialogue.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(dialogue.next_push(), None, "it failed (C-131)");
+    test.advance(OFFER_RETRY_MAX_MS);
+    assert_eq!(test.next_push(), None, "the hash failed (C-131)");
 
-    dialogue.session.set_desired(Some(good));
-    assert_eq!(dialogue.next_push(), Some(offer(good)));
+    test.session.set_desired(Some(good));
+    assert_eq!(test.next_push(), Some(offer(good)));
     for _ in 19..=21 {
-        next(&mut dialogue, ACK);
+        send_next(&mut test, ACK);
     }
 
-    dialogue.session.restart(InstructionId(5)).unwrap();
-    assert_eq!(dialogue.next_push(), Some(RESTART));
+    test.session.restart(InstructionId(5)).unwrap();
+    assert_eq!(test.next_push(), Some(RESTART));
     for _ in 22..=23 {
-        next(&mut dialogue, ACK);
-        assert_eq!(dialogue.events, []);
+        send_next(&mut test, ACK);
+        assert_eq!(test.events, []);
     }
-    next(&mut dialogue, ACK);
+    send_next(&mut test, ACK);
     assert_eq!(
-        dialogue.events,
+        test.events,
         [SessionEvent::RestartConfirmed(InstructionId(5))]
     );
     for _ in 25..=28 {
-        next(&mut dialogue, ACK);
+        send_next(&mut test, ACK);
     }
-    assert!(dialogue.session.can_drop(), "it disconnected");
+    assert!(test.session.can_drop(), "the agent disconnected");
 }
 
 /// C-131 with a real report: after a crash of the node, the next session requests the full state and does not offer
 /// the configuration again.
 #[test]
 fn a_failure_that_a_real_client_reported_is_remembered() {
-    let bad = reported("supervisor-in-18.bin");
-    let mut dialogue = Dialogue::with(&StoredState {
+    let bad = reported_hash("supervisor-in-18.bin");
+    let mut test = TestSession::from_stored(&StoredState {
         known: true,
         has_description: true,
         ..StoredState::default()
     });
-    dialogue.session.set_desired(Some(bad));
+    test.session.set_desired(Some(bad));
     let failed = body("supervisor-in-18.bin").to_vec();
-    assert_eq!(dialogue.reply_to_bytes(failed), FULL_STATE);
-    send(&mut dialogue, "supervisor-in-19.bin", ACK);
+    assert_eq!(test.reply_to_bytes(failed), FULL_STATE);
+    send_and_check(&mut test, "supervisor-in-19.bin", ACK);
 }

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::fleet::limits::{AUDIT_TEXT_BYTES_MAX, AUDIT_VALUE_BYTES_MAX};
 use crate::ids::BodyHash;
 
-/// A JSON value without fractions.
+/// A JSON value whose numbers are all integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Json {
     /// `null`: the object does not exist.
@@ -75,7 +75,7 @@ impl Display for Json {
             Self::Text(text) if text.len() > AUDIT_TEXT_BYTES_MAX => {
                 Self::hashed(text.as_bytes()).fmt(f)
             }
-            Self::Text(text) => quoted(f, text),
+            Self::Text(text) => write_quoted(f, text),
             Self::List(items) => {
                 f.write_char('[')?;
                 for (index, item) in items.iter().enumerate() {
@@ -88,7 +88,7 @@ impl Display for Json {
                 f.write_char('{')?;
                 for (index, (key, value)) in fields.iter().enumerate() {
                     f.write_str(if index == 0 { "" } else { "," })?;
-                    quoted(f, key)?;
+                    write_quoted(f, key)?;
                     f.write_char(':')?;
                     value.fmt(f)?;
                 }
@@ -98,7 +98,7 @@ impl Display for Json {
     }
 }
 
-fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+fn write_quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     f.write_char('"')?;
     for c in text.chars() {
         match c {
@@ -174,9 +174,9 @@ mod tests {
         assert_eq!(Json::from(&*text), Json::Text(text.clone()));
         let hashed = Json::hashed(text.as_bytes()).to_string();
         assert_eq!(Json::from(&*text).canonical(), hashed);
-        let many = Json::List(vec![Json::from(&*"y".repeat(300)); 10]);
-        let hashed = Json::hashed(many.to_string().as_bytes()).to_string();
-        assert_eq!(many.canonical(), hashed);
+        let long_list = Json::List(vec![Json::from(&*"y".repeat(300)); 10]);
+        let hashed = Json::hashed(long_list.to_string().as_bytes()).to_string();
+        assert_eq!(long_list.canonical(), hashed);
         assert!(
             hashed.starts_with("{\"bytes\":3031,\"sha256\":\""),
             "{hashed}"

@@ -1,7 +1,7 @@
 //! Appends audit records for the changes that operators make.
 //!
-//! The record is part of the same entry as the change. The code of a proposal reports its change once, after all
-//! checks:
+//! The record is written by the same log entry as the change. The function that applies a proposal reports its change
+//! once, after all checks:
 //!
 //! ```text
 //! cx.audit("group.put", &group.name, Json::of(before), Json::of(after));
@@ -23,7 +23,7 @@ use super::limits::AUDIT_RECORDS_MAX;
 use crate::records::{AuditHead, AuditRecord};
 use crate::rows::{Row, RowKey};
 
-/// A change as reported by the code of a proposal.
+/// A change as reported by the function that applies a proposal.
 #[derive(Debug)]
 pub(super) struct AuditedChange {
     pub(super) action: &'static str,
@@ -47,8 +47,8 @@ impl Fleet {
         }
     }
 
-    /// Appends the record of a change that the fleet made on its own. The caller must have
-    /// [`super::limits::AUDIT_ROWS`] rows left.
+    /// Appends the record of a change that the fleet made on its own. The entry must still be allowed to change
+    /// [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn append_record(
         &mut self,
         cx: &mut Context<'_>,

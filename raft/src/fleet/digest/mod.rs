@@ -1,4 +1,5 @@
-//! A digest of the fleet. Nodes compare it to verify that they hold the same rows at the same index.
+//! A digest (hash) of the replicated state. Nodes compare their digests to verify that they hold the same rows at the
+//! same index.
 //!
 //! It is computed on demand. Updating it with each entry would hash every changed row twice, which costs more than
 //! `apply` itself.
@@ -17,7 +18,7 @@ impl Fleet {
     /// The function reads the whole fleet and takes some microseconds per row. Call it on a clone, outside of
     /// time-critical tasks. Parts of bodies and audit records are only included through the hashes in `BodyMeta` and
     /// `AuditHead`.
-    pub fn digest_now(&self) -> u128 {
+    pub fn compute_digest(&self) -> u128 {
         let mut bytes = Vec::new();
         let rows = self.row_keys().filter_map(|key| {
             let row = self.row(&key)?;

@@ -32,12 +32,12 @@ impl Error for SerializeError {
 }
 
 impl DigestSerializer<'_> {
-    fn length(&mut self, length: usize) {
+    fn write_length(&mut self, length: usize) {
         self.0.extend((length as u64).to_le_bytes());
     }
 }
 
-macro_rules! numbers {
+macro_rules! serialize_numbers {
     ($($method:ident: $kind:ty,)*) => {
         $(fn $method(self, value: $kind) -> Result<(), SerializeError> {
             self.0.extend(value.to_le_bytes());
@@ -59,7 +59,7 @@ impl Serializer for &mut DigestSerializer<'_> {
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
-    numbers! {
+    serialize_numbers! {
         serialize_i8: i8,
         serialize_i16: i16,
         serialize_i32: i32,
@@ -87,7 +87,7 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> SerializeResult {
-        self.length(value.len());
+        self.write_length(value.len());
         self.0.extend(value);
         Ok(())
     }
@@ -138,7 +138,7 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, SerializeError> {
-        self.length(length.ok_or(SerializeError)?);
+        self.write_length(length.ok_or(SerializeError)?);
         Ok(self)
     }
 
@@ -185,7 +185,7 @@ impl Serializer for &mut DigestSerializer<'_> {
     }
 }
 
-macro_rules! parts {
+macro_rules! impl_sequence_serializers {
     ($($part:ident::$method:ident,)*) => {
         $(impl $part for &mut DigestSerializer<'_> {
             type Ok = ();
@@ -202,14 +202,14 @@ macro_rules! parts {
     };
 }
 
-parts! {
+impl_sequence_serializers! {
     SerializeSeq::serialize_element,
     SerializeTuple::serialize_element,
     SerializeTupleStruct::serialize_field,
     SerializeTupleVariant::serialize_field,
 }
 
-macro_rules! fields {
+macro_rules! impl_struct_serializers {
     ($($part:ident,)*) => {
         $(impl $part for &mut DigestSerializer<'_> {
             type Ok = ();
@@ -226,7 +226,7 @@ macro_rules! fields {
     };
 }
 
-fields! {
+impl_struct_serializers! {
     SerializeStruct,
     SerializeStructVariant,
 }

@@ -1,7 +1,8 @@
-//! Claims the session of an agent.
+//! Makes a node the owner of an agent's session.
 //!
-//! The claim must name the fence of the current session, so that the latest connection wins and a delayed claim for a
-//! closed connection fails.
+//! Each session has a fence, a number that grows with every claim. To take over a session from another node, the claim
+//! must contain that session's current fence. As a result, the latest connection wins and a delayed claim for a closed
+//! connection fails.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::super::context::Context;
 use super::super::rollout_failures::ReportedFailure;
 use super::super::{Fleet, SAFETY_LEVEL};
 use super::Owner;
-use super::report::{apply_update, within_limits};
+use super::report::{apply_update, is_within_limits};
 use crate::effect::Effect;
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::OpOutcome;
@@ -58,9 +59,9 @@ impl Fleet {
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
         let mut described =
-            first_report.and_then(|first_report| describe(&agent, owner, first_report, cx.wall_ms));
-        // Only at `SAFETY_LEVEL`, `since_ms == first_seen_ms` marks an agent whose first report was unhealthy.
-        // The rule is kept because replayed entries must produce the same state.
+            first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
+        // At `SAFETY_LEVEL`, and at no other level, `since_ms == first_seen_ms` marks an agent whose first report was
+        // unhealthy. The rule is kept because replayed entries must produce the same state.
         if let Some(health) = described
             .as_mut()
             .and_then(|described| described.health.as_mut())
@@ -86,6 +87,7 @@ impl Fleet {
         }
     }
 
+    /// Allocates a fence that is higher than all earlier ones.
     pub(in crate::fleet) fn next_fence(&mut self) -> Fence {
         let meta = self.meta_mut();
         meta.fence = meta.fence.saturating_add(1);
@@ -93,9 +95,9 @@ impl Fleet {
     }
 }
 
-/// Adds the first report to a record. Returns `None` if the record would be too large; the session is then granted
-/// without the report.
-fn describe(
+/// Returns a copy of the record with the first report applied. Returns `None` if the record would be too large; the
+/// session is then granted without the report.
+fn with_report(
     agent: &AgentRecord,
     owner: Owner,
     first_report: &AgentUpdate,
@@ -105,7 +107,7 @@ fn describe(
     apply_update(&mut described, first_report, wall_ms);
     described.home = owner.node;
     described.last_change_ms = wall_ms;
-    within_limits(&described).then_some(described)
+    is_within_limits(&described).then_some(described)
 }
 
 pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> AgentRecord {

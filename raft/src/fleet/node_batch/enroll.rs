@@ -14,7 +14,7 @@ use crate::ids::InstanceUid;
 use crate::outcome::{EnrollmentRefusal, OpOutcome};
 use crate::records::{AgentRecord, Enrollment};
 
-/// Rows that an enrollment changes: the record and the enrollment.
+/// The number of rows that an enrollment changes: the agent's record and the enrollment.
 pub(super) const ENROLL_ROWS: usize = 2;
 
 impl Fleet {
@@ -42,9 +42,9 @@ impl Fleet {
         };
         let stored = self.agent_record(agent).cloned();
         let mut record = stored.map_or_else(|| new_record(cx, owner, agent), Arc::unwrap_or_clone);
-        let before = self.enrollments.get(&agent);
-        let before = before.map_or(&[][..], |before| &before.labels);
-        relabel(&mut record, before, &token.labels);
+        let previous = self.enrollments.get(&agent);
+        let old_labels = previous.map_or(&[][..], |previous| &previous.labels);
+        replace_token_labels(&mut record, old_labels, &token.labels);
         record.last_change_ms = cx.wall_ms;
         if record_bytes(&record) > AgentRecord::BYTES_MAX {
             return OpOutcome::TooLarge;
@@ -69,7 +69,7 @@ impl Fleet {
 ///
 /// Labels of the previous token that an operator changed are kept. If the labels do not fit into the record, only
 /// those of the new token are kept.
-fn relabel(
+fn replace_token_labels(
     record: &mut AgentRecord,
     old_labels: &[(Arc<str>, Arc<str>)],
     new_labels: &[(Arc<str>, Arc<str>)],

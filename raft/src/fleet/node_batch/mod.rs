@@ -1,4 +1,5 @@
-//! `NodeBatch`: applies claims, releases and reports of one node.
+//! `NodeBatch`: applies one node's operations on agents, such as claiming a session, releasing it, or storing a status
+//! report.
 //!
 //! Batches are applied strictly in the order of their numbers, so a retry cannot overtake another batch. A batch is
 //! either rejected as a whole, or has one outcome per operation.
@@ -19,7 +20,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{NodeBatch, SessionOp};
 use crate::records::AgentRecord;
 
-/// The node that sent the batch, and its limit of agents.
+/// The node that sent the batch, and the maximum number of agents that it allows in the fleet.
 #[derive(Clone, Copy)]
 struct Owner {
     node: NodeId,
@@ -100,7 +101,7 @@ impl Fleet {
     }
 }
 
-/// Rows that an operation needs if no deliveries are queued for its agent.
+/// Returns the number of rows that an operation changes if no deliveries are queued for its agent.
 fn min_rows(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. }

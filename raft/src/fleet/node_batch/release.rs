@@ -1,4 +1,7 @@
-//! Releases the session of an agent. Only its owner can do this, with the fence of the session.
+//! Ends a node's ownership of an agent's session.
+//!
+//! Only the owner can release a session. It must pass the fence (the number that it received for its claim), so that a
+//! delayed release cannot end a newer session.
 
 use super::super::Fleet;
 use super::super::context::Context;

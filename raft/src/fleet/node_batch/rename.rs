@@ -1,4 +1,4 @@
-//! Changes the uid of an agent (C-068). The session continues under the new uid.
+//! Changes the uid of an agent (conformance requirement C-068). The session continues under the new uid.
 
 use std::sync::Arc;
 
@@ -10,17 +10,18 @@ use crate::ids::InstanceUid;
 use crate::outcome::OpOutcome;
 use crate::records::{Delivery, DeliveryError, DeliveryState};
 
-/// The minimum number of rows that a rename changes: both records.
+/// The minimum number of rows that a rename changes: the agent's record under the old and the new uid.
 pub(super) const RENAME_ROWS: usize = 2;
 
-/// Rows of the enrollment under both uids.
+/// The additional rows for an enrolled agent: its enrollment under the old and the new uid.
 const ENROLLMENT_ROWS: usize = 2;
 
 impl Fleet {
     /// Moves a record with its labels, session and queued deliveries.
     ///
-    /// Sent deliveries keep the old uid, because the node that sent them uses it. `reserved_rows` rows are reserved for
-    /// later operations of the batch. If too few rows remain, the result is `TooLarge`.
+    /// Sent deliveries keep the old uid, because the node that sent them still refers to them by that uid.
+    /// `reserved_rows` rows are reserved for later operations of the batch. If too few rows remain, the result is
+    /// `TooLarge`.
     pub(super) fn rename(
         &mut self,
         cx: &mut Context<'_>,
@@ -36,15 +37,18 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();
-        // Each delivery changes its old row, its new row and, if it cannot be moved, its dispatch.
+        // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
         let extra_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
         let needed = reserved_rows + RENAME_ROWS + extra_rows;
-        let Some(spare) = cx.rows_left().checked_sub(needed) else {
+        let Some(spare_rows) = cx.rows_left().checked_sub(needed) else {
             return OpOutcome::TooLarge;
         };
-        let capacity = spare / 3;
-        let queued: Vec<_> = self.queued_for(from).take(capacity + 1).collect();
-        if queued.len() > capacity {
+        let max_deliveries = spare_rows / 3;
+        let queued: Vec<_> = self
+            .queued_dispatches(from)
+            .take(max_deliveries + 1)
+            .collect();
+        if queued.len() > max_deliveries {
             return OpOutcome::TooLarge;
         }
         for dispatch in queued {

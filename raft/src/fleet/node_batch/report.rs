@@ -1,4 +1,6 @@
-//! Updates the record of an agent from a report of its owner. Reported values that are already known change nothing.
+//! Updates an agent's record with a status report, which the node that owns the agent's session has forwarded.
+//!
+//! A report that only repeats stored values changes nothing.
 
 use std::sync::Arc;
 
@@ -41,13 +43,13 @@ impl Fleet {
         if agent == **stored {
             return OpOutcome::Done;
         }
-        if !within_limits(&agent) {
+        if !is_within_limits(&agent) {
             return OpOutcome::TooLarge;
         }
         let placement = agent.description != stored.description;
         agent.last_change_ms = cx.wall_ms;
         let failure = ReportedFailure::of(stored, &agent);
-        let recovered = stored
+        let recovered_hash = stored
             .config
             .failed_hash
             .filter(|_| agent.config.failed_hash.is_none());
@@ -56,7 +58,7 @@ impl Fleet {
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
         }
-        if let Some(hash) = recovered {
+        if let Some(hash) = recovered_hash {
             self.withdraw_failure(cx, uid, hash);
         }
         OpOutcome::Done
@@ -73,7 +75,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
     if let Some(health) = &update.health {
         agent.health = Some(merge_health(agent.health.as_ref(), health, wall_ms));
     }
-    // A status in the same update was reported after the offer.
+    // The offer is recorded first, because a status in the same update was reported after the offer was sent.
     if let Some(hash) = update.sent_hash {
         agent.config.sent_hash = Some(hash);
     }
@@ -81,7 +83,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
     if let Some(report) = &update.config {
         apply_config_report(&mut agent.config, report, is_unhealthy);
     }
-    end_failure(&mut agent.config, is_unhealthy);
+    clear_resolved_failure(&mut agent.config, is_unhealthy);
     if let Some(effective) = update.effective {
         agent.effective = Some(effective);
     }
@@ -102,20 +104,20 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
     }
 }
 
-/// `since_ms` is the time of the entry in which `healthy` last changed.
+/// Combines the reported health with the stored one. `since_ms` only changes when `healthy` changes.
 fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
-    let continued = stored.filter(|stored| stored.healthy == reported.healthy);
+    let unchanged = stored.filter(|stored| stored.healthy == reported.healthy);
     Health {
-        since_ms: continued.map_or(wall_ms, |stored| stored.since_ms),
-        precedes_offer: continued.is_some_and(|stored| stored.precedes_offer),
+        since_ms: unchanged.map_or(wall_ms, |stored| stored.since_ms),
+        precedes_offer: unchanged.is_some_and(|stored| stored.precedes_offer),
         ..reported.clone()
     }
 }
 
 /// Updates the configuration status.
 ///
-/// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash,
-/// as after a rollback, does not clear it. A hash in another server's format is never recorded as failed.
+/// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash, as
+/// after a rollback, does not clear the failure. A hash in another server's format is never recorded as failed.
 fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
     let previous_hash = to_config_hash(config.reported_hash.as_deref());
     let previous_status = std::mem::replace(&mut config.status, report.status);
@@ -153,7 +155,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
 }
 
 /// Clears a failure once the agent reports the same hash as APPLIED and is healthy, in any order.
-fn end_failure(config: &mut ConfigState, is_unhealthy: bool) {
+fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
     let running_hash = to_config_hash(config.reported_hash.as_deref());
     let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
     if is_applied && running_hash.is_some() && !is_unhealthy {
@@ -162,8 +164,8 @@ fn end_failure(config: &mut ConfigState, is_unhealthy: bool) {
     }
 }
 
-pub(super) fn within_limits(agent: &AgentRecord) -> bool {
-    let opaque = [
+pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
+    let opaque_hashes = [
         agent.config.reported_hash.as_ref(),
         agent.components_hash.as_ref(),
         agent
@@ -177,7 +179,7 @@ pub(super) fn within_limits(agent: &AgentRecord) -> bool {
         health.map(|health| &health.last_error),
         Some(&agent.config.error),
     ];
-    opaque
+    opaque_hashes
         .into_iter()
         .flatten()
         .all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)

@@ -3,7 +3,7 @@
 use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::AGENTS_STEP;
-use super::is_due;
+use super::has_elapsed;
 use crate::effect::Effect;
 use crate::ids::InstanceUid;
 use crate::outcome::{Outcome, Rejection};
@@ -35,12 +35,12 @@ impl Fleet {
                 self.mark_disconnected(cx, &agent);
                 continue;
             };
-            let kept_ms = if is_bare(&agent) {
+            let retention_ms = if is_bare(&agent) {
                 bare_after_ms
             } else {
                 after_ms
             };
-            if !is_due(released.at_ms, kept_ms, cx.time_ms) {
+            if !has_elapsed(released.at_ms, retention_ms, cx.time_ms) {
                 continue;
             }
             if !self.forget(cx, *uid) {
@@ -70,8 +70,8 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if an agent has no labels and never had a configuration, so that no work of an operator would be
-/// lost.
+/// Returns `true` if the agent has no server labels and never had a configuration. Removing such an agent loses nothing
+/// that an operator has set up.
 pub fn is_bare(agent: &AgentRecord) -> bool {
     agent.server_labels.is_empty() && never_configured(agent)
 }

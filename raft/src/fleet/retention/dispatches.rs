@@ -1,9 +1,10 @@
-//! Removes dispatches that finished long enough ago, with their deliveries. Large ones take several entries.
+//! Removes finished dispatches (operators' instructions to agents) and their per-agent deliveries when their retention
+//! period ends. A large dispatch is removed over several log entries.
 
 use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::{DISPATCH_KEPT_MS, DISPATCHES_STEP};
-use super::is_due;
+use super::has_elapsed;
 use crate::ids::DispatchId;
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{Dispatch, DispatchState};
@@ -44,7 +45,7 @@ impl Fleet {
 pub fn is_past_retention(dispatch: &Dispatch, now_ms: u64) -> bool {
     match dispatch.state {
         DispatchState::Done { finished_at_ms, .. } => {
-            is_due(finished_at_ms, DISPATCH_KEPT_MS, now_ms)
+            has_elapsed(finished_at_ms, DISPATCH_KEPT_MS, now_ms)
         }
         DispatchState::Expanding { .. } | DispatchState::Active => false,
     }

@@ -1,6 +1,6 @@
-//! `Retention`: removes data at the end of its retention, in steps.
+//! `Retention`: removes data whose retention period has ended, a limited amount per log entry.
 //!
-//! A node proposes the candidates. Whether they are removed is decided here, by fleet time and existing references.
+//! A node proposes what to remove. This module checks again that the data is old enough and no longer referenced.
 
 mod agents;
 mod dispatches;
@@ -16,7 +16,7 @@ use super::{Fleet, first};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::Retention;
 
-/// Rows of one body: its metadata and its parts.
+/// The maximum number of rows that one body occupies: its metadata and its parts.
 pub(super) const BODY_ROWS: usize = 1 + BODY_PARTS_MAX as usize;
 
 impl Fleet {
@@ -42,7 +42,7 @@ impl Fleet {
         let mut count = 0;
         while self
             .oldest_key_ms()
-            .is_some_and(|at_ms| is_due(at_ms, KEY_KEPT_MS, cx.time_ms))
+            .is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms))
         {
             if cx.rows_left() == 0 {
                 return Outcome::Removed { count, more: true };
@@ -53,6 +53,7 @@ impl Fleet {
         Outcome::Removed { count, more: false }
     }
 
+    /// Removes uploaded bodies that no version uses, if their upload began at or before the log index `until_index`.
     fn drop_staged(&mut self, cx: &mut Context<'_>, until_index: u64) -> Outcome {
         let mut count = 0;
         while let Some((index, hash)) = first(&self.derived.staged) {
@@ -68,7 +69,7 @@ impl Fleet {
         Outcome::Removed { count, more: false }
     }
 
-    /// Fleet time of the oldest idempotency key.
+    /// Returns the fleet time at which the oldest idempotency key was stored.
     pub fn oldest_key_ms(&self) -> Option<u64> {
         let (_, key) = first(&self.derived.idempotency_order)?;
         self.idempotency.get(&key).map(|row| row.at_ms)
@@ -80,7 +81,7 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if at least `kept_ms` have passed since `at_ms`.
-fn is_due(at_ms: u64, kept_ms: u64, now_ms: u64) -> bool {
-    at_ms.saturating_add(kept_ms) <= now_ms
+/// Returns `true` if at least `duration_ms` have passed since `at_ms`.
+fn has_elapsed(at_ms: u64, duration_ms: u64, now_ms: u64) -> bool {
+    at_ms.saturating_add(duration_ms) <= now_ms
 }

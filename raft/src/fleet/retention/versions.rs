@@ -19,10 +19,10 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         let stored = self.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        let spare = self.spare_versions(&stored);
+        let removable = self.removable_versions(&stored);
         let mut removed = BTreeSet::new();
         for version in &stored.versions {
-            if !spare.contains(&version.number) {
+            if !removable.contains(&version.number) {
                 continue;
             }
             // One more row is needed for the configuration itself.
@@ -41,11 +41,11 @@ impl Fleet {
         }
         Ok(Outcome::Removed {
             count: u32::try_from(removed.len()).unwrap_or(u32::MAX),
-            more: removed.len() < spare.len(),
+            more: removed.len() < removable.len(),
         })
     }
 
-    /// Removes one reference to a body. Without further references, the body is removed.
+    /// Removes one reference to a body. The body is removed together with its last reference.
     pub(in super::super) fn release_body(&mut self, cx: &mut Context<'_>, hash: ConfigHash) {
         let Some(body) = self.bodies.get(&hash) else {
             return;
@@ -63,14 +63,15 @@ impl Fleet {
 
     /// The numbers of versions that can be removed.
     ///
-    /// They are not among the newest, no group is assigned to them, and no group would revert to them.
-    pub fn spare_versions(&self, configuration: &Configuration) -> BTreeSet<u32> {
+    /// A version can be removed if it is not among the newest, is not assigned to any group, and is not the version
+    /// that a group would revert to.
+    pub fn removable_versions(&self, configuration: &Configuration) -> BTreeSet<u32> {
         let versions = &configuration.versions;
         let excess = versions.len().saturating_sub(VERSIONS_KEPT);
         let old = versions.iter().take(excess).map(|version| version.number);
-        let mut spare: BTreeSet<u32> = old.collect();
-        if spare.is_empty() {
-            return spare;
+        let mut removable: BTreeSet<u32> = old.collect();
+        if removable.is_empty() {
+            return removable;
         }
         for group in self.groups(None) {
             let assignment = group.assignment.iter();
@@ -78,11 +79,12 @@ impl Fleet {
                 assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
             let rollout = self.rollouts.get(&group.name);
             let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
-            let referred = assigned.chain(previous);
-            for version in referred.filter(|version| version.configuration == configuration.name) {
-                spare.remove(&version.version);
+            let referenced = assigned.chain(previous);
+            for version in referenced.filter(|version| version.configuration == configuration.name)
+            {
+                removable.remove(&version.version);
             }
         }
-        spare
+        removable
     }
 }

@@ -1,5 +1,5 @@
-//! Groups the error messages of failed agents. Messages that differ only in numbers, addresses and identifiers count
-//! as one.
+//! Counts the failures of a rollout and groups their error messages. Messages that differ only in words with digits,
+//! such as addresses and identifiers, are treated as the same message.
 
 use std::sync::Arc;
 
@@ -9,21 +9,21 @@ use super::super::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, FAILURES_
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::records::{Gate, RolloutFailure, RolloutRecord};
 
-/// A counted failure of a version.
+/// The failure of a version on one agent, to be added to the rollout's counters.
 pub(in super::super) struct CountedFailure<'a> {
-    /// The version.
+    /// The hash of the version that failed.
     pub(in super::super) hash: ConfigHash,
-    /// The agent.
+    /// The agent on which the version failed.
     pub(in super::super) agent: InstanceUid,
-    /// Its error text.
+    /// The agent's error message.
     pub(in super::super) text: &'a Arc<str>,
-    /// The agent did not report a failure, but stayed unhealthy.
+    /// Whether the agent reported no failure, but stayed unhealthy.
     pub(in super::super) is_unhealthy: bool,
 }
 
 impl Fleet {
     /// Adds a failure to the open rollout of a group, if it rolls out this version.
-    pub(in super::super) fn note_failure(
+    pub(in super::super) fn add_failure(
         &mut self,
         cx: &mut Context<'_>,
         group: &str,
@@ -49,7 +49,8 @@ impl Fleet {
 }
 
 impl RolloutRecord {
-    /// Counts an agent toward a gate. An agent outside all stages counts in the current one.
+    /// Counts an agent toward one of the rollout's failure limits (a gate). An agent outside all stages counts in the
+    /// current one.
     fn count(&mut self, uid: InstanceUid, stage: Option<usize>, gate: Gate) {
         let index = stage.unwrap_or(self.stages.len().saturating_sub(1));
         self.adjust_failures(Some(index), gate, 1);
@@ -60,7 +61,8 @@ impl RolloutRecord {
         }
     }
 
-    /// Lowers the counters that an agent raised, even if it has since moved to another stage.
+    /// Decrements the counters that the agent's failure incremented, even if the agent has since moved to another
+    /// stage.
     pub(in super::super) fn uncount(&mut self, uid: InstanceUid) {
         let found = self
             .stages
@@ -93,11 +95,11 @@ impl RolloutRecord {
     }
 }
 
-/// Counts a message. The last item counts all messages that do not fit; its text is empty.
+/// Counts an error message. Once the list is full, its last item, which has an empty text, counts all further messages.
 fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
     let matching = failures
         .iter()
-        .position(|failure| words(&failure.message).eq(words(text)));
+        .position(|failure| normalized_words(&failure.message).eq(normalized_words(text)));
     let position = match matching {
         Some(position) => position,
         None if failures.len() < FAILURE_MESSAGES_MAX => {
@@ -119,8 +121,8 @@ fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &
     }
 }
 
-/// The words of a text. All words with digits are considered equal.
-fn words(text: &str) -> impl Iterator<Item = &str> {
+/// Splits a text into words, and replaces every word that contains a digit with `0`.
+fn normalized_words(text: &str) -> impl Iterator<Item = &str> {
     let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
     let words = text.split(move |c| !is_word_char(c));
     words.filter(|word| !word.is_empty()).map(|word| {
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_differ_in_numbers_and_addresses_are_one_message() {
+    fn messages_that_differ_only_in_numbers_are_grouped() {
         let refused = "dial tcp 10.0.0.1:4317: connection refused";
         let found = summarize(&[
             refused,
@@ -174,7 +176,7 @@ mod tests {
         let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
         let found = summarize(&texts);
         assert_eq!(found.len(), FAILURE_MESSAGES_MAX);
-        let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).expect("a small limit") - 1);
+        let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).expect("the limit should fit") - 1);
         assert_eq!(found.last(), Some(&(String::new(), others, 3)));
     }
 }

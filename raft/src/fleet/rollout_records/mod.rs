@@ -1,8 +1,8 @@
-//! Records the rollouts of groups, from start to end.
+//! Records each rollout (the change of a group from one configuration version to another) from start to end.
 //!
 //! A group has at most one open rollout. It starts when an operator changes the version that the group should run. It
-//! ends when a later one replaces it, when it has been rolled back, or when the duty `rollout` reports that it has
-//! finished. The steps themselves are in `assignment`, `move_rollout` and `rollout_failures`.
+//! ends when a later one replaces it, when it has been rolled back, or when the background task `rollout` reports that
+//! it has finished. The steps themselves are in `assignment`, `move_rollout` and `rollout_failures`.
 
 mod failures;
 mod note;
@@ -27,10 +27,10 @@ use crate::records::{
 };
 use crate::rows::RowKey;
 
-/// The actor in the audit records of a rollout's own events.
+/// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ACTOR: &str = "rollout";
 
-/// The number of records that one entry can remove.
+/// The maximum number of old rollout records that one entry can remove.
 const REMOVALS_MAX: usize = 16;
 
 impl Fleet {
@@ -152,7 +152,8 @@ impl Fleet {
         self.start_rollout(cx, group, from, to);
     }
 
-    /// If the pace changed to all at once, marks the rollout accordingly. It can no longer be paused.
+    /// If the pace changed to all at once, changes the plan of the open rollout to match. The rollout can then no
+    /// longer be paused.
     fn record_pace_change(
         &mut self,
         cx: &mut Context<'_>,
@@ -178,7 +179,8 @@ impl Fleet {
         }
     }
 
-    /// Starts the rollout of `to`, unless older nodes do not support rollout records.
+    /// Creates the record for a rollout of `to`. Does nothing while the cluster's feature level is too low for rollout
+    /// records.
     pub(super) fn start_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -317,8 +319,8 @@ impl Fleet {
             let Some((id, ended_ms)) = oldest else {
                 return;
             };
-            let is_kept = ended_ms.saturating_add(ROLLOUT_KEPT_MS) > cx.time_ms;
-            if is_kept && self.rollout_records.len() <= ROLLOUT_RECORDS_MAX {
+            let is_within_retention = ended_ms.saturating_add(ROLLOUT_KEPT_MS) > cx.time_ms;
+            if is_within_retention && self.rollout_records.len() <= ROLLOUT_RECORDS_MAX {
                 return;
             }
             self.rollout_records.remove_cow(&id);
@@ -341,8 +343,8 @@ impl Fleet {
         self.record_event(cx, ACTOR, (action, &target), after);
     }
 
-    /// Appends an audit record for an event of the fleet itself. The caller must have [`super::limits::AUDIT_ROWS`]
-    /// rows left.
+    /// Appends an audit record for an event that no operator caused. The entry must have room for
+    /// [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn record_event(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! `NoteRollouts`: records the progress of rollouts. A note is ignored if its rollout's state has changed since.
+//! `NoteRollouts`: records the progress of rollouts. A note is ignored if the state of its rollout has changed since
+//! the note was proposed.
 
 use super::super::Fleet;
 use super::super::audit::Json;
@@ -8,12 +9,13 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::RolloutNote;
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
-/// Updates the counters that the duty `rollout` maintains.
-fn update_counts(stored: &mut RolloutCounts, noted: RolloutCounts) {
+/// Copies the counters that the background task `rollout` maintains. `failed` and `unhealthy` keep their values,
+/// because `apply` counts them itself.
+fn update_counts(stored: &mut RolloutCounts, reported: RolloutCounts) {
     *stored = RolloutCounts {
         failed: stored.failed,
         unhealthy: stored.unhealthy,
-        ..noted
+        ..reported
     };
 }
 
@@ -35,9 +37,9 @@ impl Fleet {
             }
             let mut record = (*stored).clone();
             update_counts(&mut record.counts, note.counts);
-            for (stage, noted) in record.stages.iter_mut().zip(&note.stages) {
-                update_counts(&mut stage.counts, noted.counts);
-                stage.counted.disconnected = noted.disconnected;
+            for (stage, reported) in record.stages.iter_mut().zip(&note.stages) {
+                update_counts(&mut stage.counts, reported.counts);
+                stage.counted.disconnected = reported.disconnected;
             }
             if let Some((state, action)) = self.final_state(&stored).filter(|_| note.is_over) {
                 self.set_rollout_state(cx, &record, state, &stored.reason);

@@ -1,4 +1,7 @@
-//! The steps of a staged plan. A stage is a batch whose agents and duration an operator chose.
+//! Advances a rollout that has a staged plan.
+//!
+//! A stage is a batch of agents that an operator chose. After its agents have answered, the stage is watched for a
+//! while (it soaks) before the next stage opens.
 
 use std::sync::Arc;
 
@@ -29,7 +32,8 @@ impl RolloutRecord {
 }
 
 impl Fleet {
-    /// Performs a step and returns the group's new assignment. Returns `None` without a change if the step is not due.
+    /// Performs a step and returns the group's new assignment. Returns `None` without a change if the step is not valid
+    /// in the current state.
     pub(in super::super) fn move_stage(
         &mut self,
         cx: &mut Context<'_>,
@@ -71,7 +75,7 @@ impl Fleet {
                     may_reopen: true,
                     ..OpenedStage::default()
                 });
-                self.record_opening(cx, &record, planned.len());
+                self.audit_stage_opened(cx, &record, planned.len());
             }
             StageMove::Soak => {
                 let stage = record
@@ -101,8 +105,13 @@ impl Fleet {
         Some(assignment)
     }
 
-    fn record_opening(&mut self, cx: &mut Context<'_>, record: &RolloutRecord, planned: usize) {
-        let text = Json::Text(format!("stage {} of {planned}", record.stages.len()));
+    fn audit_stage_opened(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &RolloutRecord,
+        stage_count: usize,
+    ) {
+        let text = Json::Text(format!("stage {} of {stage_count}", record.stages.len()));
         self.record_rollout_event(cx, "rollout.stage_opened", record, ("reason", text));
     }
 }
@@ -112,8 +121,9 @@ fn reopen(stage: &mut OpenedStage) -> Option<()> {
     std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }
 
-/// Stops offers or allows them again. Agents that had to wait get the full time to confirm, and bad health that began
-/// while they waited does not count.
+/// Suspends offers until `until_ms`, or resumes them if it is `None`.
+///
+/// Agents that had to wait get the full time to confirm, and bad health that began while they waited does not count.
 fn set_held_until(
     cx: &Context<'_>,
     record: &mut RolloutRecord,

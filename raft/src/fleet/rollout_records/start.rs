@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::super::Fleet;
 use super::super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
 use super::super::context::Context;
-use super::steer::audit;
+use super::steer::audit_rollout;
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::StartRollout;
@@ -26,7 +26,7 @@ impl Fleet {
             .assignment
             .as_ref()
             .and_then(|assignment| assignment.settled.clone());
-        self.check_start(&stored, from.as_ref(), &to, request.replaces)?;
+        self.check_can_start(&stored, from.as_ref(), &to, request.replaces)?;
         let inherits_offers = self.open_rollout_to(name, to.hash).is_some_and(|open| {
             open.state != RolloutState::RollingBack && self.may_have_offered(open)
         });
@@ -61,13 +61,13 @@ impl Fleet {
             record.plan = RolloutPlan::Staged(Arc::clone(plan));
             record.held_until_ms = request.held_until_ms;
         }
-        audit(cx, "rollout.start", &record);
+        audit_rollout(cx, "rollout.start", &record);
         let record = self.put_rollout_record(cx, record);
         self.drop_old_rollouts(cx);
         Ok(Outcome::Rollout(record))
     }
 
-    fn check_start(
+    fn check_can_start(
         &self,
         group: &Group,
         settled: Option<&VersionRef>,

@@ -50,23 +50,24 @@ impl Fleet {
         if !group.is_some_and(|group| self.is_in_progress(group)) {
             return Err(Rejection::RolloutSettled(stored.id));
         }
-        audit(cx, "rollout.pause", stored);
+        audit_rollout(cx, "rollout.pause", stored);
         let reason = format!("paused by {}", cx.actor);
         let record = self.set_rollout_state(cx, stored, RolloutState::Paused, &reason);
-        // This invalidates steps that were proposed earlier, and makes every node check its agents.
+        // Storing the rollout raises its revision. That invalidates steps that were proposed earlier, and makes every
+        // node check its agents.
         let rollout = self.rollout_of(&stored.group);
         self.put_rollout(cx, rollout);
         Ok(record)
     }
 
-    /// Resumes a rollout. The current batch restarts, so that earlier failures do not count. Disconnected agents give
-    /// up their places in a first batch that is still open.
+    /// Resumes a rollout. The current batch restarts, so that earlier failures do not count. If the rollout is still in
+    /// its first batch, disconnected agents are removed from that batch.
     fn resume_rollout(
         &mut self,
         cx: &mut Context<'_>,
         stored: &RolloutRecord,
     ) -> Arc<RolloutRecord> {
-        audit(cx, "rollout.resume", stored);
+        audit_rollout(cx, "rollout.resume", stored);
         let mut rollout = self.rollout_of(&stored.group);
         let mut first_batch = stored.first_batch.clone();
         if let Some(candidate) = &mut rollout.candidate {
@@ -94,14 +95,15 @@ impl Fleet {
             (stage.counted_since_at_ms, stage.counted_since_ms) = (cx.time_ms, cx.wall_ms);
         }
         if stored.staged_plan().is_none() {
-            // Slow start tries the failed agents again, and would count them twice.
+            // Slow start retries the failed agents. Without this reset, they would be counted twice.
             (resumed.counts.failed, resumed.counts.unhealthy) = (0, 0);
             resumed.failures.clear();
         }
         self.set_rollout_state(cx, &resumed, RolloutState::Running, "")
     }
 
-    /// Closes the current stage. The duty `rollout` opens the next one, because that takes a scan of the group.
+    /// Closes the current stage. The background task `rollout` opens the next stage, because opening it requires a scan
+    /// of the group.
     fn advance_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -136,7 +138,7 @@ impl Fleet {
             }
             Some(_) | None => return Ok(stored),
         }
-        audit(cx, "rollout.advance", &stored);
+        audit_rollout(cx, "rollout.advance", &stored);
         let rollout = self.rollout_of(&stored.group);
         self.put_rollout(cx, rollout);
         Ok(self.put_rollout_record(cx, record))
@@ -167,7 +169,7 @@ impl Fleet {
             return Err(Rejection::RolloutStarted(stored.id));
         }
         self.roll_back(cx, "rollout.cancel", stored)?;
-        audit(cx, "rollout.cancel", stored);
+        audit_rollout(cx, "rollout.cancel", stored);
         let reason = format!("cancelled by {}", cx.actor);
         Ok(self.set_rollout_state(cx, stored, RolloutState::Cancelled, &reason))
     }
@@ -197,7 +199,7 @@ impl Fleet {
     }
 }
 
-pub(super) fn audit(cx: &mut Context<'_>, action: &'static str, record: &RolloutRecord) {
+pub(super) fn audit_rollout(cx: &mut Context<'_>, action: &'static str, record: &RolloutRecord) {
     let after = Json::object([
         ("rollout", Json::text(record.id)),
         ("version", Json::from(&record.to)),

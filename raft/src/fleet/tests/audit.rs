@@ -1,4 +1,4 @@
-//! Tests the creation and content of audit records.
+//! Tests which changes by operators write an audit record, and what the record contains.
 
 use super::labels::labels;
 use super::*;
@@ -9,7 +9,7 @@ use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
 
 /// Returns the audit record of an entry.
-fn record(applied: &Applied) -> Option<Arc<AuditRecord>> {
+fn written_record(applied: &Applied) -> Option<Arc<AuditRecord>> {
     applied.puts.iter().find_map(|put| match put {
         (RowKey::Audit(seq), Some(Row::Audit(record))) => {
             assert_eq!(*seq, record.seq);
@@ -23,7 +23,7 @@ fn apply_as_operator(log: &mut Log, proposal: Proposal) -> Applied {
     log.apply(proposal.by_operator("192.0.2.7".into()))
 }
 
-fn put(priority: i32) -> Proposal {
+fn put_group(priority: i32) -> Proposal {
     Proposal::PutGroup(PutGroup {
         name: "edge".into(),
         revision: None,
@@ -40,8 +40,10 @@ fn a_record_contains_actor_address_action_and_both_states() {
         time_ms: 9,
         ..Log::default()
     };
-    let created = record(&apply_as_operator(&mut log, put(5))).expect("a record");
-    let changed = record(&apply_as_operator(&mut log, put(6))).expect("a record");
+    let created = written_record(&apply_as_operator(&mut log, put_group(5)))
+        .expect("a record should be written");
+    let changed = written_record(&apply_as_operator(&mut log, put_group(6)))
+        .expect("a record should be written");
     let group = |priority: i32, revision: u64| {
         format!(
             "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
@@ -83,7 +85,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     log.agent(1, "prod");
     let set_labels = labels(1, &[("team", "core"), ("env", "x\"y")]);
     let applied = apply_as_operator(&mut log, set_labels.clone());
-    let audit_record = record(&applied).expect("a record");
+    let audit_record = written_record(&applied).expect("a record should be written");
     assert_eq!(
         (&*audit_record.action, &*audit_record.target),
         ("agent.label", &*uid(1).to_string())
@@ -93,7 +95,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         ("[]", "[\"env=x\\\"y\",\"team=core\"]")
     );
     assert_eq!(
-        record(&apply_as_operator(&mut log, set_labels)),
+        written_record(&apply_as_operator(&mut log, set_labels)),
         None,
         "nothing changed"
     );
@@ -104,9 +106,11 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     };
     let refused = apply_as_operator(&mut log, forget.clone());
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
-    assert_eq!(record(&refused), None);
+    assert_eq!(written_record(&refused), None);
+    // Registering the node again ends the agent's session, so the agent can now be removed.
     log.register(NODE);
-    let audit_record = record(&apply_as_operator(&mut log, forget)).expect("a record");
+    let audit_record =
+        written_record(&apply_as_operator(&mut log, forget)).expect("a record should be written");
     assert_eq!(
         (&*audit_record.action, &*audit_record.after),
         ("agent.forget", "null")
@@ -143,35 +147,38 @@ fn the_digest_of_a_record_never_changes() {
 #[test]
 fn entries_without_effect_leave_no_record() {
     let mut log = Log::default();
-    assert!(record(&apply_as_operator(&mut log, put(5))).is_some());
-    assert_eq!(record(&apply_as_operator(&mut log, put(5))), None);
+    assert!(written_record(&apply_as_operator(&mut log, put_group(5))).is_some());
+    assert_eq!(
+        written_record(&apply_as_operator(&mut log, put_group(5))),
+        None
+    );
     let missing = Proposal::DeleteGroup {
         name: "none".into(),
         revision: None,
     };
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
-    let proposal = put(6).by_operator("".into());
+    let proposal = put_group(6).by_operator("".into());
     let first = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
-    assert!(record(&first).is_some());
-    let again = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
-    assert_eq!((again.outcome, again.puts.len()), (first.outcome, 0));
+    assert!(written_record(&first).is_some());
+    let repeated = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
+    assert_eq!((repeated.outcome, repeated.puts.len()), (first.outcome, 0));
     let other = log.entry(stamped(0, Some(key("k", 2)), proposal));
     assert_eq!(other.outcome, Outcome::Rejected(Rejection::KeyReused));
     assert_eq!(log.fleet.audit().last, 2);
 }
 
 #[test]
-fn system_proposals_leave_no_record_and_are_closed_to_operators() {
+fn system_proposals_are_not_audited_and_operators_cannot_make_them() {
     let mut log = Log::default();
-    assert_eq!(record(&log.apply(put(5))), None);
+    assert_eq!(written_record(&log.apply(put_group(5))), None);
     let refused = Outcome::Rejected(Rejection::NotForOperators);
     let initialize = Proposal::Initialize { lineage: 7 };
     assert_eq!(apply_as_operator(&mut log, initialize).outcome, refused);
-    let nested = put(6).by_operator("a".into());
+    let nested = put_group(6).by_operator("a".into());
     assert_eq!(apply_as_operator(&mut log, nested).outcome, refused);
-    let long: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
-    let refused = log.outcome(put(6).by_operator(long));
+    let long_address: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
+    let refused = log.outcome(put_group(6).by_operator(long_address));
     assert_eq!(
         refused,
         Outcome::Rejected(Rejection::TooLarge("address".into()))
@@ -190,8 +197,8 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let audit_record =
-        record(&apply_as_operator(&mut log, Proposal::PutToken { token })).expect("a record");
+    let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken { token }))
+        .expect("a record should be written");
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
     assert_eq!(
         (&*audit_record.action, &*audit_record.after),
@@ -207,7 +214,8 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         requires: 0,
         expires_in_ms: 5_000,
     });
-    let audit_record = record(&apply_as_operator(&mut log, message)).expect("a record");
+    let audit_record =
+        written_record(&apply_as_operator(&mut log, message)).expect("a record should be written");
     assert!(
         audit_record
             .after
@@ -232,10 +240,10 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         Fleet::load(rows.into_iter())
     };
     let mut log = Log {
-        fleet: fleet(head(1)).expect("the rows can be loaded"),
+        fleet: fleet(head(1)).expect("the rows should load"),
         ..Log::default()
     };
-    let applied = apply_as_operator(&mut log, put(5));
+    let applied = apply_as_operator(&mut log, put_group(5));
     assert!(applied.puts.contains(&(RowKey::Audit(1), None)));
     assert_eq!(
         (log.fleet.audit().first, log.fleet.audit().last),
@@ -250,7 +258,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     let trim = |first, count| Proposal::TrimAudit { first, count };
     assert!(log.apply(trim(0, 9)).puts.is_empty());
     for priority in 0..300 {
-        apply_as_operator(&mut log, put(priority));
+        apply_as_operator(&mut log, put_group(priority));
     }
     let first = |log: &Log| log.fleet.audit().first;
     let removals = |from: u64, to: u64| -> Vec<_> {
@@ -259,17 +267,19 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     assert_eq!(log.apply(trim(1, 2)).puts, removals(1, 3));
     // Another proposal removed the records first.
     assert!(log.apply(trim(1, 2)).puts.is_empty());
+    // One entry removes at most 256 records, however many are requested.
     assert_eq!(log.apply(trim(3, u16::MAX)).puts, removals(3, 259));
     assert_eq!(log.apply(trim(259, 256)).puts, removals(259, 301));
     assert_eq!(first(&log), 301);
     let head = log.fleet.audit().clone();
-    let next = record(&apply_as_operator(&mut log, put(1))).expect("a record");
+    let next = written_record(&apply_as_operator(&mut log, put_group(1)))
+        .expect("a record should be written");
     assert_eq!((next.seq, next.previous), (301, head.hash));
     assert_eq!(first(&log), 301);
 }
 
 #[test]
-fn unredacted_reads_only_leave_a_record() {
+fn reading_unredacted_data_writes_an_audit_record() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
     let read = |n| {
@@ -279,7 +289,8 @@ fn unredacted_reads_only_leave_a_record() {
             hash: Some(crate::ids::BodyHash([5; 32])),
         })
     };
-    let audit_record = record(&apply_as_operator(&mut log, read(1))).expect("a record");
+    let audit_record =
+        written_record(&apply_as_operator(&mut log, read(1))).expect("a record should be written");
     assert_eq!(
         (&*audit_record.action, &*audit_record.target),
         ("agent.read_raw", &*uid(1).to_string())

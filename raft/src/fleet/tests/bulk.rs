@@ -1,4 +1,4 @@
-//! Bulk actions: the planner and the steps that it proposes.
+//! Tests bulk actions, such as restarting many agents in batches: the planner and the steps that it proposes.
 
 use std::ops::Range;
 
@@ -50,7 +50,7 @@ pub(super) fn aim(dispatch: &mut DispatchId, fleet: &Fleet) {
     }
 }
 
-/// A restart in batches of connected agents.
+/// A test fixture: a bulk action that restarts connected agents in batches.
 struct Restart {
     log: Log,
     id: DispatchId,
@@ -89,14 +89,19 @@ impl Restart {
         self.log
             .fleet
             .dispatch(self.id)
-            .expect("the dispatch exists")
+            .expect("dispatch should exist")
     }
 
     fn progress(&self) -> &BulkProgress {
-        &self.record().target.bulk().expect("a bulk action").progress
+        &self
+            .record()
+            .target
+            .bulk()
+            .expect("the target should be bulk")
+            .progress
     }
 
-    /// Takes the next step, if there is one, and returns how long it had to wait.
+    /// Applies the planner's next step, if there is one. Returns the delay before that step in milliseconds.
     fn step(&mut self) -> Option<u64> {
         let plan = plan(&self.log.fleet, self.record(), self.log.time_ms)?;
         self.log.time_ms += plan.after_ms;
@@ -143,7 +148,7 @@ impl Restart {
     }
 
     fn disconnect(&mut self, n: u64, reason: ReleaseReason) {
-        let fence = self.fence(n).expect("the agent is connected");
+        let fence = self.fence(n).expect("agent should be connected");
         self.log.batch(vec![SessionOp::Release {
             uid: uid(n),
             fence,
@@ -152,7 +157,7 @@ impl Restart {
         }]);
     }
 
-    fn time_out(&mut self) {
+    fn pass_confirm_timeout(&mut self) {
         self.log.time_ms += self.log.fleet.rollout_rules().confirm_timeout_ms;
     }
 }
@@ -191,21 +196,22 @@ fn failures_of_all_batches_add_up_and_stop_the_restart() {
     restart.restart_released();
     restart.set_health(1, false);
     restart.disconnect(2, ReleaseReason::Lost);
-    restart.time_out();
+    restart.pass_confirm_timeout();
     restart.step();
     assert_eq!(restart.restart_released(), 20, "two failures are tolerated");
     // The batch of this agent is over, so the restart is not the cause.
     restart.set_health(3, false);
     restart.set_health(11, false);
-    restart.time_out();
+    restart.pass_confirm_timeout();
     restart.step();
     assert_eq!(restart.progress().stopped, Some(StopReason::Unhealthy));
     assert_eq!(restart.progress().unhealthy, [1, 2, 11].map(uid));
+    // The first two batches restarted 10 + 20 of the 400 agents.
     assert_eq!(restart.record().counts.cancelled, 370);
 }
 
 #[test]
-fn an_agent_that_leaves_before_its_turn_is_not_restarted_later() {
+fn an_agent_that_disconnects_before_its_restart_is_skipped() {
     let mut restart = Restart::with_agents(12);
     restart.disconnect(0, ReleaseReason::Lost);
     restart.step();
@@ -238,7 +244,7 @@ fn a_selector_waits_for_disconnected_agents_and_restarts_them_in_batches() {
 }
 
 #[test]
-fn an_incomplete_set_reaches_no_agent() {
+fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
     let mut restart = Restart::create(12, None);
     restart.add(0..11);
     restart.add(0..11);
@@ -257,6 +263,7 @@ fn an_incomplete_set_reaches_no_agent() {
 
 #[test]
 fn an_interrupted_cancellation_is_completed() {
+    // One entry cancels at most 256 deliveries, so the planner has to cancel the rest.
     let mut restart = Restart::with_agents(300);
     restart.log.apply(Proposal::CancelDispatch {
         dispatch: restart.id,

@@ -1,8 +1,9 @@
-//! Dispatches and deliveries: expansion, marks, expiry, cancellation and removal.
+//! Tests dispatches (an operator's instructions) and their deliveries, one per agent: creation from a selector, state
+//! changes, expiry, cancellation and removal.
 
 use super::*;
 use crate::effect::Effect;
-use crate::fleet::limits::{DELIVERIES_STEP, DISPATCHES_MAX, EXPAND_LOOKED_AT_MAX, EXPIRY_MIN_MS};
+use crate::fleet::limits::{DELIVERIES_STEP, DISPATCHES_MAX, EXPAND_SCAN_MAX, EXPIRY_MIN_MS};
 use crate::outcome::Rejection;
 use crate::records::{Counts, DeliveryError, DispatchState, ReleaseReason};
 
@@ -11,11 +12,14 @@ fn sent(fence: Fence) -> MarkTo {
 }
 
 fn counts(log: &Log, id: DispatchId) -> Counts {
-    log.fleet.dispatch(id).expect("the dispatch exists").counts
+    log.fleet
+        .dispatch(id)
+        .expect("dispatch should exist")
+        .counts
 }
 
 fn expand(log: &mut Log, id: DispatchId) -> Applied {
-    let cursor = match log.fleet.dispatch(id).expect("the dispatch exists").state {
+    let cursor = match log.fleet.dispatch(id).expect("dispatch should exist").state {
         DispatchState::Expanding { cursor } => cursor,
         other => panic!("{other:?}"),
     };
@@ -30,9 +34,15 @@ fn a_delivery_finishes_once() {
     let mut log = Log::with_node();
     let fence = log.agent(1, "prod");
     let id = log.dispatch(Target::Agent(uid(1)));
-    assert!(!log.mark(id, 1, MarkTo::Succeeded), "it was not sent");
+    assert!(
+        !log.mark(id, 1, MarkTo::Succeeded),
+        "the delivery was not sent yet"
+    );
     assert!(log.mark(id, 1, sent(fence)));
-    assert!(!log.mark(id, 1, sent(fence)), "it is sent once");
+    assert!(
+        !log.mark(id, 1, sent(fence)),
+        "a delivery is sent only once"
+    );
     assert!(log.mark(id, 1, MarkTo::Succeeded));
     let unknown = MarkTo::Failed(DeliveryError::OutcomeUnknown);
     for late in [sent(fence), MarkTo::Succeeded, unknown] {
@@ -42,7 +52,7 @@ fn a_delivery_finishes_once() {
     assert!(matches!(cancelled, Outcome::Deliveries { taken, .. } if taken.is_empty()));
     assert_eq!(log.state(id, 1), Some(DeliveryState::Succeeded));
     assert_eq!(counts(&log, id).succeeded, 1);
-    let state = log.fleet.dispatch(id).expect("the dispatch exists").state;
+    let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -57,7 +67,7 @@ fn an_old_fence_cannot_mark_a_delivery_as_sent() {
     }
     let other = NodeId(2);
     let epoch = log.register(other);
-    let stolen = Proposal::MarkDeliveries(MarkDeliveries {
+    let from_non_owner = Proposal::MarkDeliveries(MarkDeliveries {
         node: other,
         epoch,
         marks: vec![Mark {
@@ -66,7 +76,9 @@ fn an_old_fence_cannot_mark_a_delivery_as_sent() {
             to: sent(current),
         }],
     });
-    assert!(matches!(log.outcome(stolen), Outcome::Deliveries { taken, .. } if taken.is_empty()));
+    assert!(
+        matches!(log.outcome(from_non_owner), Outcome::Deliveries { taken, .. } if taken.is_empty())
+    );
     assert!(log.mark(id, 1, sent(current)));
 }
 
@@ -119,11 +131,11 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     assert!(
         matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_STEP)
     );
-    let again = log.outcome(Proposal::ExpandDispatch {
+    let repeated = log.outcome(Proposal::ExpandDispatch {
         dispatch: id,
         cursor: None,
     });
-    assert_eq!(again, Outcome::Rejected(Rejection::CursorMoved));
+    assert_eq!(repeated, Outcome::Rejected(Rejection::CursorMoved));
     // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.
     log.agent(agents + 5, "prod");
     assert!(matches!(
@@ -133,7 +145,7 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     let totals = counts(&log, id);
     assert_eq!(
         (totals.queued, totals.failed),
-        (u32::try_from(agents).expect("the count fits"), 1),
+        (u32::try_from(agents).expect("count should fit"), 1),
         "one agent lacks the capability"
     );
     assert_eq!(log.state(id, 5), None);
@@ -141,9 +153,9 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
         log.state(id, agents),
         Some(DeliveryState::Failed(DeliveryError::LacksCapability))
     );
-    assert_eq!(log.state(id, agents + 1), None, "it has no description");
+    assert_eq!(log.state(id, agents + 1), None, "no description");
     assert_eq!(
-        log.fleet.dispatch(id).expect("the dispatch exists").state,
+        log.fleet.dispatch(id).expect("dispatch should exist").state,
         DispatchState::Active
     );
 }
@@ -151,7 +163,7 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
 #[test]
 fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
     let mut log = Log::with_node();
-    let agent_count = EXPAND_LOOKED_AT_MAX as u64 + 100;
+    let agent_count = EXPAND_SCAN_MAX as u64 + 100;
     for first in (0..agent_count).step_by(500) {
         let ops =
             (first..agent_count.min(first + 500)).map(|n| claim_described(n, described("prod")));
@@ -166,7 +178,7 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
         expand(&mut log, id).outcome,
         Outcome::Deliveries { more: false, .. }
     ));
-    let state = log.fleet.dispatch(id).expect("the dispatch exists").state;
+    let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -217,9 +229,10 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
     }
     assert_eq!(steps, 2);
     let totals = counts(&log, id);
+    // Two expansion steps created 512 deliveries, and one of them was already sent.
     assert_eq!((totals.queued, totals.sent, totals.cancelled), (0, 1, 511));
     assert_eq!(
-        log.fleet.dispatch(id).expect("the dispatch exists").state,
+        log.fleet.dispatch(id).expect("dispatch should exist").state,
         DispatchState::Active
     );
     assert!(log.mark(id, 0, MarkTo::Succeeded));
@@ -273,8 +286,5 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
         let row = log.fleet.row(&key)?;
         Some((key, row))
     });
-    assert_eq!(
-        Fleet::load(rows).expect("the rows can be loaded"),
-        log.fleet
-    );
+    assert_eq!(Fleet::load(rows).expect("the rows should load"), log.fleet);
 }

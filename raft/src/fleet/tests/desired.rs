@@ -1,4 +1,5 @@
-//! Desired configurations: priorities, names, groups without assignment, and the threshold of a rollout.
+//! Tests which group an agent belongs to and which version it should run: priorities, names, groups without a version,
+//! and rollouts in progress.
 
 use proptest::prelude::*;
 
@@ -8,7 +9,7 @@ use crate::records::{Assignment, VersionRef};
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log
         .fleet
-        .desired(log.fleet.agent_record(uid(n)).expect("the agent exists"));
+        .desired(log.fleet.agent_record(uid(n)).expect("agent should exist"));
     (
         desired.group.map(|group| group.name.to_string()),
         desired
@@ -17,7 +18,7 @@ fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)
     )
 }
 
-fn newest(name: &str) -> Assign {
+fn assign_newest(name: &str) -> Assign {
     Assign::Version {
         configuration: name.into(),
         version: None,
@@ -32,12 +33,12 @@ fn groups_are_matched_by_priority_then_by_name() {
     log.version("edge", 2);
     log.version("core", 3);
     assert_eq!(group_and_version(&log, 1), (None, None));
-    log.group("m", 0, "*", newest("edge"));
+    log.group("m", 0, "*", assign_newest("edge"));
     assert_eq!(
         group_and_version(&log, 1),
         (Some("m".into()), Some(("edge".into(), 2)))
     );
-    log.group("z", 1, "env=prod", newest("core"));
+    log.group("z", 1, "env=prod", assign_newest("core"));
     assert_eq!(group_and_version(&log, 1).0, Some("z".into()));
     log.group("a", 1, "env=prod", Assign::Nothing);
     assert_eq!(
@@ -52,28 +53,32 @@ fn groups_are_matched_by_priority_then_by_name() {
     );
     log.group("z", 1, "env=dev", Assign::Keep);
     assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
-    let gone = log.outcome(Proposal::DeleteGroup {
+    let deleted = log.outcome(Proposal::DeleteGroup {
         name: "m".into(),
         revision: None,
     });
-    assert_eq!(gone, Outcome::Done);
+    assert_eq!(deleted, Outcome::Done);
     assert_eq!(group_and_version(&log, 1), (Some("a".into()), None));
 }
 
 #[test]
-fn at_the_same_priority_groups_with_conditions_precede_the_others() {
+fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    for everyone in ["*", "* || env=dev", "!!*", "*, *"] {
-        log.group("a", 0, everyone, Assign::Nothing);
-        assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "{everyone}");
+    for match_all in ["*", "* || env=dev", "!!*", "*, *"] {
+        log.group("a", 0, match_all, Assign::Nothing);
+        assert_eq!(
+            group_and_version(&log, 1).0,
+            Some("a".into()),
+            "{match_all}"
+        );
         log.group("prod", 0, "env=prod", Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("prod".into()),
-            "{everyone}"
+            "{match_all}"
         );
-        log.group("a", 1, everyone, Assign::Nothing);
+        log.group("a", 1, match_all, Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("a".into()),
@@ -96,7 +101,7 @@ fn at_the_same_priority_groups_with_conditions_precede_the_others() {
     }
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| Some((key.clone(), log.fleet.row(&key)?)));
-    let loaded = Fleet::load(rows).expect("the rows can be loaded");
+    let loaded = Fleet::load(rows).expect("the rows should load");
     assert_eq!(loaded, log.fleet);
 }
 
@@ -104,9 +109,9 @@ fn at_the_same_priority_groups_with_conditions_precede_the_others() {
 fn omitted_fields_of_a_group_keep_their_values() {
     let mut log = Log::with_node();
     log.version("edge", 1);
-    log.group("g", 7, "env=prod", newest("edge"));
-    let original = log.fleet.group("g").expect("the group exists").clone();
-    let same = PutGroup {
+    log.group("g", 7, "env=prod", assign_newest("edge"));
+    let original = log.fleet.group("g").expect("group should exist").clone();
+    let no_change = PutGroup {
         name: "g".into(),
         revision: Some(original.revision),
         selector: None,
@@ -114,12 +119,12 @@ fn omitted_fields_of_a_group_keep_their_values() {
         assign: Assign::Keep,
         pace: None,
     };
-    let put = log.apply(Proposal::PutGroup(same.clone()));
+    let put = log.apply(Proposal::PutGroup(no_change.clone()));
     assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));
     let stale = PutGroup {
         revision: Some(original.revision - 1),
         priority: Some(1),
-        ..same
+        ..no_change
     };
     let refused = log.outcome(Proposal::PutGroup(stale));
     assert!(matches!(
@@ -129,7 +134,7 @@ fn omitted_fields_of_a_group_keep_their_values() {
 }
 
 #[test]
-fn the_threshold_decides_between_settled_and_next() {
+fn raising_the_threshold_moves_more_agents_to_the_next_version() {
     let version = |n: u8| VersionRef {
         configuration: "c".into(),
         version: u32::from(n),
@@ -146,38 +151,47 @@ fn the_threshold_decides_between_settled_and_next() {
     for n in 0..agents {
         log.agent(n, "prod");
     }
-    let reached = |log: &mut Log, assignment: &Assignment| {
-        let mut group = (**log.fleet.group("g").expect("the group exists")).clone();
+    let agents_on_next = |log: &mut Log, assignment: &Assignment| {
+        let mut group = (**log.fleet.group("g").expect("group should exist")).clone();
         group.assignment = Some(assignment.clone());
         log.fleet.derived.groups.insert(&Arc::new(group));
         (0..agents)
             .filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2)))
             .collect::<Vec<_>>()
     };
-    assert_eq!(reached(&mut log, &assignment), Vec::<u64>::new());
+    assert_eq!(agents_on_next(&mut log, &assignment), Vec::<u64>::new());
     let mut before = Vec::new();
-    for share in 1..=4_u64 {
-        assignment.threshold = share * (u64::MAX / 4);
-        let now = reached(&mut log, &assignment);
+    for quarters in 1..=4_u64 {
+        assignment.threshold = quarters * (u64::MAX / 4);
+        let current = agents_on_next(&mut log, &assignment);
         assert!(
-            before.iter().all(|n| now.contains(n)),
+            before.iter().all(|n| current.contains(n)),
             "no agent returns to the old version"
         );
-        let expected = usize::try_from(agents * share / 4).expect("the count fits");
-        assert!(now.len().abs_diff(expected) < 50, "{share}: {}", now.len());
-        before = now;
+        let expected = usize::try_from(agents * quarters / 4).expect("count should fit");
+        assert!(
+            current.len().abs_diff(expected) < 50,
+            "{quarters}: {}",
+            current.len()
+        );
+        before = current;
     }
     assignment.settled = None;
     assignment.threshold = 0;
-    let all = reached(&mut log, &assignment).len() as u64;
+    let all = agents_on_next(&mut log, &assignment).len() as u64;
     assert_eq!(all, agents, "none of them has a configuration");
 }
 
-/// Must not change: all Ampora versions that apply the same log must order agents identically.
+/// These values must not change, because all Ampora versions that apply the same log must order agents identically.
 #[test]
 fn placement_never_changes() {
-    let at = |n: u64, h: u8| super::super::placement(uid(n), hash(h));
-    let placements = [at(0, 0), at(1, 0), at(0, 1), at(u64::MAX - 1, 255)];
+    let place = |n: u64, h: u8| super::super::placement(uid(n), hash(h));
+    let placements = [
+        place(0, 0),
+        place(1, 0),
+        place(0, 1),
+        place(u64::MAX - 1, 255),
+    ];
     assert_eq!(
         placements,
         [

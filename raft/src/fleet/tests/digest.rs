@@ -1,4 +1,4 @@
-//! The digest of a fleet identifies its content.
+//! Tests the digest, a hash of the whole replicated state that nodes compare to detect divergence.
 
 use proptest::prelude::*;
 use proptest::test_runner::Config;
@@ -10,7 +10,7 @@ use super::*;
 fn reloaded(fleet: &Fleet) -> Fleet {
     let rows = fleet.row_keys();
     let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    Fleet::load(rows).expect("the rows can be loaded")
+    Fleet::load(rows).expect("the rows should load")
 }
 
 proptest! {
@@ -19,7 +19,7 @@ proptest! {
     /// Two nodes that apply the same log agree at every index, even if one was loaded from rows in between. Fleets
     /// with different content have different digests.
     #[test]
-    fn digests_are_equal_exactly_if_the_fleets_are(
+    fn digests_are_equal_if_and_only_if_the_fleets_are_equal(
         entries in prop::collection::vec(entry(), 1..60),
         reload_at in 0..60_usize,
     ) {
@@ -32,9 +32,9 @@ proptest! {
             let before = log.fleet.clone();
             log.entry(entry.clone());
             other.entry(entry);
-            prop_assert_eq!(log.fleet.digest_now(), other.fleet.digest_now());
-            let same = before == log.fleet;
-            prop_assert_eq!(before.digest_now() == log.fleet.digest_now(), same);
+            prop_assert_eq!(log.fleet.compute_digest(), other.fleet.compute_digest());
+            let is_unchanged = before == log.fleet;
+            prop_assert_eq!(before.compute_digest() == log.fleet.compute_digest(), is_unchanged);
         }
     }
 }
@@ -46,7 +46,7 @@ fn swapped_values_change_the_digest() {
         for (n, name) in (1..).zip(names) {
             log.version(name, n);
         }
-        log.fleet.digest_now()
+        log.fleet.compute_digest()
     };
     assert_ne!(digest(["a", "b"]), digest(["b", "a"]));
     assert_eq!(digest(["a", "b"]), digest(["a", "b"]));

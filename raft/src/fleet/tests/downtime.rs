@@ -1,4 +1,6 @@
-//! Deadline time, which includes periods without a leader.
+//! Tests that deadlines keep running while the cluster has no leader.
+//!
+//! Fleet time, the cluster's monotonic clock, stops without a leader. Deadline time is fleet time plus those periods.
 
 use super::*;
 use crate::fleet::limits::DOWNTIME_MAX_MS;
@@ -6,8 +8,9 @@ use crate::fleet::limits::DOWNTIME_MAX_MS;
 const HOUR_MS: u64 = 3_600_000;
 const WALL_MS: u64 = 1_700_000_000_000;
 
-/// Records the leader's wall clock. Returns the difference between deadline time and fleet time.
-fn note(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
+/// Records the leader's wall clock; `begins` is `true` for the first record of a new leader. Returns the difference
+/// between deadline time and fleet time.
+fn record_clock(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
     let mut entry = stamped(fleet_ms, None, Proposal::NoteWallTime { begins });
     entry.wall_ms = wall_ms;
     log.time_ms = fleet_ms;
@@ -18,7 +21,7 @@ fn note(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
 /// A fleet whose first leader stopped at this fleet time. The leader's wall clock kept pace with fleet time.
 fn stopped_at(fleet_ms: u64) -> Log {
     let mut log = Log::with_node();
-    assert_eq!(note(&mut log, true, 0, WALL_MS), 0);
+    assert_eq!(record_clock(&mut log, true, 0, WALL_MS), 0);
     log.agent(1, "prod");
     log.time_ms = fleet_ms;
     log.outcome(Proposal::ExpireDeliveries { limit: 1 });
@@ -37,7 +40,7 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     log.outcome(Proposal::ExpireDeliveries { limit: 9 });
     assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Queued));
     assert_eq!(
-        note(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS),
+        record_clock(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS),
         HOUR_MS
     );
     log.outcome(Proposal::ExpireDeliveries { limit: 9 });
@@ -54,25 +57,34 @@ fn a_dispatch_expires_while_there_is_no_leader() {
 fn time_with_a_leader_is_not_counted_twice() {
     let mut log = stopped_at(7 * HOUR_MS);
     let wall_ms = WALL_MS + 7 * HOUR_MS;
-    assert_eq!(note(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
+    assert_eq!(record_clock(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
     // The record is repeated, or a new leader took over immediately.
-    assert_eq!(note(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
+    assert_eq!(record_clock(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
 }
 
 #[test]
 fn a_wall_clock_that_moved_backwards_adds_nothing() {
     let mut log = stopped_at(HOUR_MS);
-    assert_eq!(note(&mut log, true, HOUR_MS, WALL_MS - HOUR_MS), 0);
-    // The next comparison uses this clock.
-    assert_eq!(note(&mut log, true, HOUR_MS, WALL_MS), HOUR_MS);
+    assert_eq!(record_clock(&mut log, true, HOUR_MS, WALL_MS - HOUR_MS), 0);
+    // The next leader measures from the time that the wrong clock recorded.
+    assert_eq!(record_clock(&mut log, true, HOUR_MS, WALL_MS), HOUR_MS);
 }
 
 #[test]
-fn a_clock_jump_adds_at_most_the_limit_and_nothing_under_a_leader() {
+fn a_clock_jump_adds_limited_downtime_and_only_for_a_new_leader() {
     let mut log = stopped_at(0);
-    let far_ms = WALL_MS + 400 * 24 * HOUR_MS;
-    assert_eq!(note(&mut log.clone(), true, 0, far_ms), DOWNTIME_MAX_MS);
-    assert_eq!(note(&mut log.clone(), true, 0, u64::MAX), DOWNTIME_MAX_MS);
-    assert_eq!(note(&mut log, false, 0, far_ms), 0);
-    assert_eq!(note(&mut log, true, 0, far_ms + HOUR_MS), HOUR_MS);
+    let future_ms = WALL_MS + 400 * 24 * HOUR_MS;
+    assert_eq!(
+        record_clock(&mut log.clone(), true, 0, future_ms),
+        DOWNTIME_MAX_MS
+    );
+    assert_eq!(
+        record_clock(&mut log.clone(), true, 0, u64::MAX),
+        DOWNTIME_MAX_MS
+    );
+    assert_eq!(record_clock(&mut log, false, 0, future_ms), 0);
+    assert_eq!(
+        record_clock(&mut log, true, 0, future_ms + HOUR_MS),
+        HOUR_MS
+    );
 }

@@ -1,4 +1,4 @@
-//! Enrollment of agents with tokens.
+//! Tests how agents enroll with a token, which binds their UID to that token, and how tokens expire or are revoked.
 
 use super::*;
 use crate::effect::Effect;
@@ -61,14 +61,14 @@ impl Log {
     fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
         self.fleet
             .agent_record(uid(n))
-            .expect("the agent exists")
+            .expect("agent should exist")
             .server_labels
             .clone()
     }
 }
 
-fn refused(why: EnrollmentRefusal) -> OpOutcome {
-    OpOutcome::NotEnrolled(why)
+fn refused(reason: EnrollmentRefusal) -> OpOutcome {
+    OpOutcome::NotEnrolled(reason)
 }
 
 #[test]
@@ -115,16 +115,16 @@ fn an_agent_is_bound_to_its_token_until_it_is_revoked() {
 }
 
 #[test]
-fn limits_of_the_cluster_and_the_token_apply() {
+fn enrollment_respects_the_agent_limits_of_the_cluster_and_the_token() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
-    let bounded = |n| SessionOp::Enroll {
+    let enroll_limited = |n| SessionOp::Enroll {
         uid: uid(n),
         token: "a".into(),
         per_token_max: Some(1),
     };
-    assert_eq!(log.batch(vec![bounded(1)]), [OpOutcome::Done]);
-    let second = log.batch(vec![bounded(2), bounded(1)]);
+    assert_eq!(log.batch(vec![enroll_limited(1)]), [OpOutcome::Done]);
+    let second = log.batch(vec![enroll_limited(2), enroll_limited(1)]);
     assert_eq!(
         second,
         [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]
@@ -158,12 +158,16 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     log.add_enrollment_token(token("c", None, None));
     assert_eq!(log.try_enroll(2, "c"), refused(EnrollmentRefusal::Foreign));
-    let one_each = |n| SessionOp::Enroll {
+    let enroll_limited = |n| SessionOp::Enroll {
         uid: uid(n),
         token: "b".into(),
         per_token_max: Some(1),
     };
-    let outcomes = log.batch(vec![one_each(4), one_each(5), one_each(2)]);
+    let outcomes = log.batch(vec![
+        enroll_limited(4),
+        enroll_limited(5),
+        enroll_limited(2),
+    ]);
     let full = refused(EnrollmentRefusal::TokenLimit);
     assert_eq!(
         outcomes,
@@ -195,7 +199,7 @@ fn a_change_of_uid_moves_the_enrollment() {
 }
 
 #[test]
-fn a_revoked_token_is_void_immediately_and_removed_in_steps() {
+fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
     for step in 0..4_u64 {
@@ -235,7 +239,7 @@ fn agents_without_data_are_removed_with_their_token() {
     };
     log.batch(vec![report(3, update)]);
     let owner = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
-    let owner = owner.expect("a session");
+    let owner = owner.expect("the agent should have a session");
     let revoked = log.revoke("a");
     let moved = Effect::SessionMoved {
         uid: uid(1),
@@ -278,15 +282,15 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         Outcome::Rejected(Rejection::TokenExists("a".into()))
     );
     let delete = |id: &str| Proposal::DeleteToken { id: id.into() };
-    let last = log.outcome(delete("a"));
+    let deletion = log.outcome(delete("a"));
     assert_eq!(
-        last,
+        deletion,
         Outcome::Rejected(Rejection::LastAdminToken),
         "token b expires soon"
     );
     log.time_ms = 100;
-    let last = log.outcome(delete("a"));
-    assert_eq!(last, Outcome::Rejected(Rejection::LastAdminToken));
+    let deletion = log.outcome(delete("a"));
+    assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
     assert_eq!(
         log.fleet.token_note("v").map(|note| &*note.created_by),
         Some("somebody")
@@ -318,7 +322,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     // The operator has given as many labels as are allowed.
-    let mut record = (**log.fleet.agent_record(uid(1)).expect("the agent exists")).clone();
+    let mut record = (**log.fleet.agent_record(uid(1)).expect("agent should exist")).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
     let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
@@ -350,7 +354,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
         );
         assert_eq!(log.server_labels(1), labels(kept));
     }
-    // Labels of a revoked token belong to the operator.
+    // Once the token is revoked, an operator can remove its labels.
     let operator_labels = super::labels::labels(1, &[("team", "core")]);
     assert_eq!(log.outcome(operator_labels), Outcome::Done);
     log.revoke("a");
@@ -358,9 +362,9 @@ fn operators_cannot_remove_the_labels_of_a_token() {
     assert_eq!(log.server_labels(1), []);
 }
 
-/// An agent with the new token could take over the uid, together with the labels of the old token.
+/// Otherwise, any agent with the new token could take over the uid and inherit the labels of the revoked token.
 #[test]
-fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
+fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
@@ -388,7 +392,7 @@ fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
     };
     assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
-    let now = labels(&[("env", "b"), ("team", "core")]);
-    assert_eq!(log.server_labels(2), now);
+    let after = labels(&[("env", "b"), ("team", "core")]);
+    assert_eq!(log.server_labels(2), after);
     assert_eq!(log.fleet.token_labels(uid(2)), labels(&[("env", "b")]));
 }

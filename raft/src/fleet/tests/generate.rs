@@ -1,4 +1,6 @@
-//! Generates entries of all kinds. They use few names, so that they affect the same objects, and values at and beyond
+//! Generates random log entries of all kinds for property tests.
+//!
+//! The entries draw from a few names, so that they often affect the same objects. They include values at and beyond the
 //! limits.
 
 mod cluster;
@@ -117,10 +119,10 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
 fn op() -> impl Strategy<Value = SessionOp> {
     let fence = || number().prop_map(Fence);
     prop_oneof![
-        3 => (agent(), option::of(fence()), any::<bool>()).prop_map(|(uid, expect, socket)| SessionOp::Claim {
+        3 => (agent(), option::of(fence()), any::<bool>()).prop_map(|(uid, expect, is_ws)| SessionOp::Claim {
             uid,
             expect,
-            transport: if socket { Transport::WebSocket } else { Transport::Http },
+            transport: if is_ws { Transport::WebSocket } else { Transport::Http },
         }),
         2 => (agent(), option::of(fence()), update()).prop_map(|(uid, expect, first)| SessionOp::ClaimDescribed {
             uid,
@@ -250,13 +252,13 @@ fn rollouts() -> BoxedStrategy<Proposal> {
         2 => (text(), revision())
             .prop_map(|(name, revision)| Proposal::RevertGroup { name, revision }),
         1 => rules,
-        4 => records(),
+        4 => rollout_changes(),
     ]
     .boxed()
 }
 
 /// Generates changes of rollout records and configurations.
-fn records() -> impl Strategy<Value = Proposal> {
+fn rollout_changes() -> impl Strategy<Value = Proposal> {
     let id = || number().prop_map(RolloutId);
     let command = prop::sample::select(vec![
         RolloutCommand::Pause,
@@ -356,7 +358,8 @@ fn nodes() -> impl Strategy<Value = Proposal> {
     ]
 }
 
-fn bounds() -> impl Strategy<Value = Proposal> {
+/// Generates proposals that remove old data, set labels, or create a version conditionally.
+fn cleanup() -> impl Strategy<Value = Proposal> {
     let labels = vec((text(), text()), 0..4);
     let retention = prop_oneof![
         4 => (vec(agent(), 0..6), 0..3_000_u64, 0..3_000_u64).prop_map(
@@ -435,7 +438,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         2 => configurations().boxed(),
         2 => groups().boxed(),
         5 => dispatches().boxed(),
-        2 => bounds().boxed(),
+        2 => cleanup().boxed(),
         4 => rollouts(),
         2 => tokens().boxed(),
         4 => cluster::cluster().boxed(),

@@ -1,4 +1,5 @@
-//! The index of groups finds the same group as evaluating every selector, with fewer candidates.
+//! Tests that the group index finds the same group as evaluating every selector would, while it evaluates fewer
+//! selectors.
 
 use std::cmp::Reverse;
 
@@ -31,7 +32,7 @@ proptest! {
         log.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }));
         for (name, priority, text) in groups {
             log.group(&name, priority, &text, Assign::Keep);
-            let agent = log.fleet.agent(uid(1)).expect("the agent exists");
+            let agent = log.fleet.agent(uid(1)).expect("agent should exist");
             let matching = log.fleet.groups(None).filter(|group| group.selector.matches(agent));
             let expected = matching.min_by_key(|group| Reverse(group.priority)).cloned();
             prop_assert_eq!(log.fleet.desired(agent).group, expected);
@@ -40,14 +41,14 @@ proptest! {
 }
 
 #[test]
-fn an_agent_is_compared_with_one_of_800_groups() {
+fn the_index_narrows_800_groups_down_to_one_candidate() {
     let mut log = Log::with_node();
     for n in 0..800 {
         let text = format!("name=web-1, env in (s{n}, t{n}), !legacy");
         log.group(&format!("g{n}"), 0, &text, Assign::Keep);
     }
     log.agent(1, "t799");
-    let agent = log.fleet.agent(uid(1)).expect("the agent exists");
+    let agent = log.fleet.agent(uid(1)).expect("agent should exist");
     let candidates = log.fleet.derived.groups.candidates(agent);
     let names: Vec<_> = candidates
         .flat_map(|groups| groups.values().map(|group| &*group.name))

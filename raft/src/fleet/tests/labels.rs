@@ -1,4 +1,4 @@
-//! Labels given by operators: precedence, limits, and changes of uid.
+//! Tests the labels that operators give to agents: precedence over reported labels, limits, and changes of uid.
 
 use super::*;
 use crate::fleet::limits::{SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX};
@@ -28,7 +28,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         Assign::Nothing,
     );
     let group = |log: &Log, n| {
-        let agent = log.fleet.agent_record(uid(n)).expect("the agent exists");
+        let agent = log.fleet.agent_record(uid(n)).expect("agent should exist");
         log.fleet
             .desired(agent)
             .group
@@ -43,14 +43,14 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         1,
         "the effect reports a possible change of group"
     );
-    let kept = log
+    let stored = log
         .fleet
         .agent_record(uid(1))
-        .expect("the agent exists")
+        .expect("agent should exist")
         .server_labels
         .clone();
     let pair = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
-    assert_eq!(kept, [pair("env", "prod"), pair("zone", "a")]);
+    assert_eq!(stored, [pair("env", "prod"), pair("zone", "a")]);
     assert_eq!(
         group(&log, 1).as_deref(),
         Some("prod"),
@@ -69,9 +69,9 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     assert_eq!(
         log.fleet
             .agent_record(uid(2))
-            .expect("the agent exists")
+            .expect("agent should exist")
             .server_labels,
-        kept
+        stored
     );
     assert_eq!(log.outcome(labels(2, &[])), Outcome::Done);
     assert_eq!(group(&log, 2).as_deref(), Some("reported"));
@@ -86,14 +86,19 @@ fn the_number_and_size_of_labels_are_limited() {
     let many: Vec<_> = (0..=SERVER_LABELS_MAX).map(|n| n.to_string()).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "")).collect();
     assert_eq!(log.outcome(labels(1, &many[1..])), Outcome::Done);
-    let (long_key, long) = ("k".repeat(65), "v".repeat(129));
-    let fits = "v".repeat(SERVER_LABELS_BYTES_MAX / 4 - 1);
-    let full = ["a", "b", "c", "d"].map(|key| (key, fits.as_str()));
+    let (long_key, long_value) = ("k".repeat(65), "v".repeat(129));
+    let value = "v".repeat(SERVER_LABELS_BYTES_MAX / 4 - 1);
+    let full = ["a", "b", "c", "d"].map(|key| (key, value.as_str()));
     assert_eq!(log.outcome(labels(1, &full)), Outcome::Done);
-    let over: Vec<_> = full.into_iter().chain([("e", "")]).collect();
-    let bad = [&many[..], &[(&long_key, "")], &[("k", &long)], &over];
+    let one_byte_over: Vec<_> = full.into_iter().chain([("e", "")]).collect();
+    let invalid = [
+        &many[..],
+        &[(&long_key, "")],
+        &[("k", &long_value)],
+        &one_byte_over,
+    ];
     let before = log.fleet.agent_record(uid(1)).cloned();
-    for server_labels in bad {
+    for server_labels in invalid {
         let refused = log.outcome(labels(1, server_labels));
         assert!(
             matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))),
@@ -113,11 +118,12 @@ fn labels_count_towards_the_size_of_the_record() {
         value: "x".repeat(bytes).into(),
         scalar: true,
     };
-    let bare = record_bytes(log.fleet.agent_record(uid(1)).expect("the agent exists"));
+    let base_bytes = record_bytes(log.fleet.agent_record(uid(1)).expect("agent should exist"));
+    // Two large reported labels fill the record almost to its size limit.
     update.description = Some(Arc::new(Description {
         labels: vec![
             label(1, 1_000),
-            label(2, AgentRecord::BYTES_MAX - bare - 1_030),
+            label(2, AgentRecord::BYTES_MAX - base_bytes - 1_030),
         ],
         ..named()
     }));

@@ -1,4 +1,4 @@
-//! The limits of one entry, and idempotency keys.
+//! Tests the limits on the size of a log entry and on the rows that it changes, and tests idempotency keys.
 
 use super::*;
 use crate::fleet::limits::{
@@ -9,11 +9,12 @@ use crate::fleet::sizes::entry_bytes;
 use crate::outcome::Rejection;
 use crate::rows::RowKey;
 
-fn rows(applied: &Applied) -> usize {
+fn row_count(applied: &Applied) -> usize {
     applied.dirty.len() + applied.puts.len()
 }
 
-fn stage(n: u32, part: u16, parts: u16, bytes: usize) -> Proposal {
+/// Builds the upload of part number `part`, out of `parts`, for the body that `n` identifies.
+fn body_part(n: u32, part: u16, parts: u16, bytes: usize) -> Proposal {
     let mut digest = [0; 32];
     digest[..4].copy_from_slice(&n.to_be_bytes());
     Proposal::StageBody(StageBody {
@@ -30,7 +31,7 @@ fn full_batches_stay_within_the_rows_of_an_entry() {
     let op_count = OPS_MAX as u64;
     let claims: Vec<_> = (0..op_count).map(|n| claim(n, None)).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 1, claims));
-    assert!(rows(&applied) <= ROWS_MAX, "{}", rows(&applied));
+    assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
     let renames: Vec<_> = (0..op_count)
         .map(|n| SessionOp::Rename {
             from: uid(n),
@@ -38,7 +39,7 @@ fn full_batches_stay_within_the_rows_of_an_entry() {
         })
         .collect();
     let applied = log.apply(batch(NODE, log.epoch(), 2, renames.clone()));
-    assert!(rows(&applied) <= ROWS_MAX, "{}", rows(&applied));
+    assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
     let half = renames.into_iter().take(OPS_MAX / 2 - 1).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 3, half));
     let Outcome::Batch(outcomes) = applied.outcome else {
@@ -69,7 +70,7 @@ fn a_change_of_uid_with_too_many_deliveries_is_rejected() {
 }
 
 #[test]
-fn marks_are_applied_as_far_as_rows_are_left() {
+fn marks_are_applied_until_the_row_limit_is_reached() {
     let mut log = Log::with_node();
     let fence = log.agent(1, "prod");
     let marks: Vec<_> = (0..MARKS_MAX)
@@ -87,38 +88,39 @@ fn marks_are_applied_as_far_as_rows_are_left() {
         })
     };
     let applied = log.apply(mark_deliveries(marks.clone()));
-    assert!(rows(&applied) <= ROWS_MAX, "{}", rows(&applied));
+    assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
     let Outcome::Deliveries { taken, more: true } = applied.outcome else {
         panic!("{:?}", applied.outcome);
     };
     let rest = log.outcome(mark_deliveries(marks[taken.len()..].to_vec()));
+    // Each mark changes two rows, so 254 of the 256 marks fit into the first entry.
     assert!(matches!(rest, Outcome::Deliveries { taken, more: false } if taken.len() == 2));
 }
 
 #[test]
 fn parts_of_bodies_arrive_in_any_order_and_are_limited() {
     let mut log = Log::default();
-    let large = log.outcome(stage(1, 0, 1, BODY_PART_BYTES_MAX + 1));
+    let large = log.outcome(body_part(1, 0, 1, BODY_PART_BYTES_MAX + 1));
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
     for (part, parts) in [(0, 0), (1, 1), (u16::MAX, u16::MAX)] {
-        let invalid = log.outcome(stage(1, part, parts, 1));
+        let invalid = log.outcome(body_part(1, part, parts, 1));
         assert!(matches!(invalid, Outcome::Rejected(_)), "{part} of {parts}");
     }
     for part in (0..BODY_PARTS_MAX).rev() {
         assert_eq!(
-            log.outcome(stage(1, part, BODY_PARTS_MAX, 10)),
+            log.outcome(body_part(1, part, BODY_PARTS_MAX, 10)),
             Outcome::Done
         );
     }
-    let again = log.apply(stage(1, 3, BODY_PARTS_MAX, 99));
+    let again = log.apply(body_part(1, 3, BODY_PARTS_MAX, 99));
     assert_eq!((again.outcome, again.puts.len()), (Outcome::Done, 0));
-    let mismatch = log.outcome(stage(1, 0, 2, 10));
+    let mismatch = log.outcome(body_part(1, 0, 2, 10));
     assert!(matches!(
         mismatch,
         Outcome::Rejected(Rejection::BodyMismatch(_))
     ));
     let mut parts = 0;
-    while log.outcome(stage(2, parts, BODY_PARTS_MAX, BODY_PART_BYTES_MAX)) == Outcome::Done {
+    while log.outcome(body_part(2, parts, BODY_PARTS_MAX, BODY_PART_BYTES_MAX)) == Outcome::Done {
         parts += 1;
     }
     assert!(parts < 8, "a body of {parts} parts of 256 KiB");
@@ -127,13 +129,13 @@ fn parts_of_bodies_arrive_in_any_order_and_are_limited() {
 #[test]
 fn the_oldest_unused_upload_is_removed_with_its_rows() {
     let mut log = Log::default();
-    log.outcome(stage(0, 0, 2, 10));
-    log.outcome(stage(0, 1, 2, 10));
+    log.outcome(body_part(0, 0, 2, 10));
+    log.outcome(body_part(0, 1, 2, 10));
     log.version("kept", 9);
-    for n in 1..u32::try_from(STAGED_MAX).expect("the limit fits") {
-        assert_eq!(log.apply(stage(n, 0, 1, 1)).puts.len(), 1);
+    for n in 1..u32::try_from(STAGED_MAX).expect("limit should fit") {
+        assert_eq!(log.apply(body_part(n, 0, 1, 1)).puts.len(), 1);
     }
-    let last = log.apply(stage(u32::MAX, 0, 1, 1));
+    let last = log.apply(body_part(u32::MAX, 0, 1, 1));
     let removed: Vec<_> = last
         .puts
         .iter()
@@ -182,12 +184,12 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     assert_eq!(
         log.fleet
             .configuration("edge")
-            .expect("the configuration exists")
+            .expect("configuration should exist")
             .newest,
         4
     );
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("the row is in memory");
+        let row = log.fleet.row(&key).expect("row should be in memory");
         (key, row)
     });
     assert!(
@@ -197,7 +199,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
 }
 
 #[test]
-fn an_idempotency_key_returns_the_stored_outcome_for_one_request() {
+fn an_idempotency_key_replays_its_outcome_and_rejects_other_requests() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
     let restart_request = || dispatch(Target::Agent(uid(1)), 5_000);
@@ -233,16 +235,16 @@ fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     }
     let last = log.entry(stamped(0, Some(key("last", 1)), expire()));
     assert!(last.dirty.contains(&RowKey::Idempotency("0".into())));
-    let reused = |log: &mut Log, name: &str| {
+    let is_key_stored = |log: &mut Log, name: &str| {
         let other = log.entry(stamped(0, Some(key(name, 2)), expire())).outcome;
         other == Outcome::Rejected(Rejection::KeyReused)
     };
-    assert!(reused(&mut log, "last") && reused(&mut log, "1"));
-    assert!(!reused(&mut log, "0"));
+    assert!(is_key_stored(&mut log, "last") && is_key_stored(&mut log, "1"));
+    assert!(!is_key_stored(&mut log, "0"));
 }
 
 #[test]
-fn a_selector_larger_than_any_text_can_produce_is_rejected() {
+fn an_oversized_selector_is_rejected() {
     let mut log = Log::default();
     let mut large = selector("env=prod");
     large.source = "x".repeat(SELECTOR_BYTES_MAX).into();
@@ -263,7 +265,7 @@ fn a_selector_larger_than_any_text_can_produce_is_rejected() {
 #[test]
 fn the_log_accepts_every_entry_that_the_fleet_accepts() {
     let ops = vec![claim(1, None); OPS_MAX];
-    let part = stage(1, 0, 1, BODY_PART_BYTES_MAX);
+    let part = body_part(1, 0, 1, BODY_PART_BYTES_MAX);
     for proposal in [batch(NODE, Epoch(1), 1, ops), part] {
         let bytes = entry_bytes(&stamped(0, Some(key("k", 1)), proposal));
         assert!(bytes <= ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES, "{bytes}");
@@ -271,7 +273,7 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
 }
 
 #[test]
-fn a_fleet_is_created_once() {
+fn a_fleet_can_be_initialized_only_once() {
     let mut log = Log::default();
     assert_eq!(
         log.outcome(Proposal::Initialize { lineage: 7 }),

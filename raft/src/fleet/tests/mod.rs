@@ -1,4 +1,6 @@
-//! Tests of the fleet: entries go in, and rows, effects and outcomes come out.
+//! Tests of the replicated state. Each test applies log entries and checks the resulting rows, effects and outcomes.
+//!
+//! Helpers take an agent as a number `n`, which stands for `uid(n)`.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an unexpected outcome fails the test"
@@ -41,12 +43,13 @@ use crate::proposal::{
 use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Target, Transport};
 use crate::selector::Selector;
 
-/// A fleet, and the state needed to write its log.
+/// A fleet, together with the index and time that are needed to apply the next log entry to it.
 #[derive(Clone, Default)]
 struct Log {
     fleet: Fleet,
     index: u64,
     time_ms: u64,
+    /// The number of the last batch that `NODE` sent.
     batches: u64,
 }
 
@@ -59,7 +62,7 @@ fn hash(n: u8) -> ConfigHash {
 }
 
 fn selector(text: &str) -> Selector {
-    Selector::parse(text).expect("a selector")
+    Selector::parse(text).expect("the selector should parse")
 }
 
 const NODE: NodeId = NodeId(1);
@@ -72,6 +75,7 @@ impl Log {
         log
     }
 
+    /// Applies `entry` at the next log index.
     fn entry(&mut self, entry: Entry) -> Applied {
         self.index += 1;
         self.fleet.apply(self.index, &entry)
@@ -82,6 +86,7 @@ impl Log {
         self.entry(stamped(time_ms, None, proposal))
     }
 
+    /// Applies a proposal and returns only its outcome.
     fn outcome(&mut self, proposal: Proposal) -> Outcome {
         self.apply(proposal).outcome
     }
@@ -107,7 +112,7 @@ impl Log {
     }
 
     fn epoch(&self) -> Epoch {
-        self.fleet.node(NODE).expect("registered").epoch
+        self.fleet.node(NODE).expect("node should exist").epoch
     }
 
     /// Applies the next batch of the node.
@@ -120,6 +125,7 @@ impl Log {
         }
     }
 
+    /// Makes `NODE` the owner of agent `n`, and returns the fence that identifies the new session.
     fn claim(&mut self, n: u64) -> Fence {
         let outcomes = self.batch(vec![claim(n, None)]);
         match &outcomes[..] {
@@ -136,6 +142,7 @@ impl Log {
         fence
     }
 
+    /// Adds a version with `hash(n)` to the configuration `name`, and returns the version number.
     fn version(&mut self, name: &str, n: u8) -> u32 {
         self.outcome(Proposal::StageBody(StageBody {
             hash: hash(n),
@@ -155,6 +162,7 @@ impl Log {
         }
     }
 
+    /// Creates or changes a group. Panics if the change is rejected.
     fn group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
         let put = self.outcome(Proposal::PutGroup(PutGroup {
             name: name.into(),
@@ -167,6 +175,7 @@ impl Log {
         assert!(matches!(put, Outcome::Group { .. }), "{put:?}");
     }
 
+    /// Creates a restart instruction that expires in one hour.
     fn dispatch(&mut self, target: Target) -> DispatchId {
         match self.outcome(dispatch(target, 3_600_000)) {
             Outcome::Dispatch(dispatch) => dispatch.id,
@@ -174,6 +183,7 @@ impl Log {
         }
     }
 
+    /// Proposes a state change for the delivery to agent `n`. Returns `true` if the change was applied.
     fn mark(&mut self, dispatch: DispatchId, n: u64, to: MarkTo) -> bool {
         let marks = vec![Mark {
             dispatch,
@@ -191,12 +201,14 @@ impl Log {
         }
     }
 
+    /// Returns the state of the delivery to agent `n`.
     fn state(&self, dispatch: DispatchId, n: u64) -> Option<DeliveryState> {
         let delivery = self.fleet.delivery(dispatch, uid(n))?;
         Some(delivery.state.clone())
     }
 }
 
+/// Wraps a proposal in a log entry with the given fleet time.
 fn stamped(time_ms: u64, idempotency: Option<Idempotency>, proposal: Proposal) -> Entry {
     Entry {
         time_ms,
@@ -210,6 +222,7 @@ fn stamped(time_ms: u64, idempotency: Option<Idempotency>, proposal: Proposal) -
     }
 }
 
+/// Builds an idempotency key. `digest` stands for the content of the request.
 fn key(key: &str, digest: u8) -> Idempotency {
     Idempotency {
         key: key.into(),
@@ -252,7 +265,7 @@ fn report(n: u64, update: AgentUpdate) -> SessionOp {
     }
 }
 
-/// A description without labels.
+/// Builds a description with the name `web-1` and no labels.
 fn named() -> Description {
     Description {
         name: "web-1".into(),
@@ -260,6 +273,7 @@ fn named() -> Description {
     }
 }
 
+/// Builds a report with all capabilities and a description that has the label `env`.
 fn described(env: &str) -> AgentUpdate {
     let label = Label {
         key: "env".into(),
@@ -276,6 +290,7 @@ fn described(env: &str) -> AgentUpdate {
     }
 }
 
+/// Builds the proposal to restart `target`.
 fn dispatch(target: Target, expires_in_ms: u64) -> Proposal {
     Proposal::CreateDispatch(CreateDispatch {
         action: Action::Restart,

@@ -1,7 +1,7 @@
-//! Invariants of every entry.
+//! Checks the invariants that must hold after every log entry.
 //!
-//! The reported rows are exactly those that changed, a rejection changes nothing, fences grow, finished deliveries do
-//! not change, and effects report every change.
+//! Every changed row is reported, a rejection changes nothing, fences (the numbers that order the owners of a session)
+//! never decrease, finished deliveries do not change, and effects report every change.
 
 mod aims;
 mod cluster;
@@ -30,12 +30,11 @@ impl CheckedLog {
     pub(super) fn apply(&mut self, entry: &Entry) -> Applied {
         self.index += 1;
         let before = self.fleet.clone();
-        let mut loaded =
-            Fleet::load(self.rows.clone().into_iter()).expect("the rows can be loaded");
+        let mut loaded = Fleet::load(self.rows.clone().into_iter()).expect("the rows should load");
         assert_eq!(loaded, before, "the rows represent this fleet");
         let applied = self.fleet.apply(self.index, entry);
-        let again = loaded.apply(self.index, entry);
-        assert_eq!(format!("{applied:?}"), format!("{again:?}"));
+        let reapplied = loaded.apply(self.index, entry);
+        assert_eq!(format!("{applied:?}"), format!("{reapplied:?}"));
         assert_eq!(
             loaded, self.fleet,
             "the result depends only on state and entry"
@@ -85,7 +84,7 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
 
 /// Counts the audit records that a system proposal leaves: for quarantines, for rollouts that ended, and for nodes
 /// that failed or returned.
-fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
+fn event_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     let is_quarantined =
         |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
     let quarantines = after.groups(None).filter(|group| {
@@ -101,7 +100,7 @@ fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         Proposal::Tick { .. } => {
             let live = before.nodes().filter(|node| node.live);
-            live.filter(|node| !after.node(node.id).expect("the node exists").live)
+            live.filter(|node| !after.node(node.id).expect("node should exist").live)
                 .count()
         }
         Proposal::RegisterNode(registration) => {
@@ -116,7 +115,7 @@ fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
 }
 
 /// An operator's entry leaves an audit record exactly if it changes or reads something. Other entries leave the
-/// records that [`events`] counts.
+/// records that [`event_count`] counts.
 fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
     let records: Vec<_> = applied
         .puts
@@ -138,14 +137,14 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         .map(|idempotency| &idempotency.key);
     let repeated = key.is_some_and(|key| before.idempotency.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
-    // These leave a record without changing the fleet.
-    let is_note_only = match entry.proposal.inner() {
+    // These proposals write an audit record without changing the fleet.
+    let is_audit_only = match entry.proposal.inner() {
         Proposal::NoteRead(_) | Proposal::NoteSnapshot(_) | Proposal::NoteVersionRead(_) => true,
         Proposal::SetMemberRole { before, role, .. } => before != role,
         Proposal::TransferLeader { before, to, .. } => to.is_none() || before != to,
         _ => false,
     };
-    let records_note = is_note_only && !repeated && !refused;
+    let records_note = is_audit_only && !repeated && !refused;
     let by_operator = matches!(entry.proposal, Proposal::ByOperator { .. })
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
@@ -153,7 +152,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let events = if by_operator {
         0
     } else {
-        events(before, after, entry)
+        event_count(before, after, entry)
     };
     let expected =
         usize::from(by_operator && (normalized != *before || records_note) || joined) + events;
@@ -178,7 +177,7 @@ fn renames_to(entry: &Entry, uid: InstanceUid) -> bool {
 }
 
 fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
-    let reported = |uid| {
+    let has_effect = |uid| {
         applied
             .effects
             .iter()
@@ -191,18 +190,18 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         let old = before.agent_record(agent.uid);
         if old != Some(agent) {
             assert!(
-                reported(agent.uid),
+                has_effect(agent.uid),
                 "no effect reports the change of {}",
                 agent.uid
             );
         }
         let Some(old) = old else { continue };
-        let held = old.session.map(|session| session.fence);
-        if fence.is_some() && held.is_some() && !renames_to(entry, agent.uid) {
-            assert!(fence >= held, "a fence decreased");
+        let old_fence = old.session.map(|session| session.fence);
+        if fence.is_some() && old_fence.is_some() && !renames_to(entry, agent.uid) {
+            assert!(fence >= old_fence, "a fence decreased");
         }
-        if let (Some(lost), Some(held)) = (before.valid_session(old), agent.session)
-            && lost.node != held.node
+        if let (Some(lost), Some(new)) = (before.valid_session(old), agent.session)
+            && lost.node != new.node
         {
             let moved = Effect::SessionMoved {
                 uid: agent.uid,
@@ -216,7 +215,7 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         }
     }
     for agent in before.agent_records(None) {
-        assert!(after.agent_record(agent.uid).is_some() || reported(agent.uid));
+        assert!(after.agent_record(agent.uid).is_some() || has_effect(agent.uid));
     }
 }
 
@@ -236,11 +235,11 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
                 "a finished delivery changed"
             );
             if delivery.state == DeliveryState::Sent {
-                let (node, epoch, fence) = delivery.sent_by.expect("a sent delivery has a sender");
+                let (node, epoch, fence) = delivery.sent_by.expect("sender should be recorded");
                 let agent = after
                     .agent_record(delivery.agent)
-                    .expect("the agent exists");
-                let session = after.valid_session(agent).expect("the agent has an owner");
+                    .expect("agent should exist");
+                let session = after.valid_session(agent).expect("agent should be owned");
                 assert_eq!(
                     (node, epoch, fence),
                     (session.node, session.epoch, session.fence)
@@ -274,33 +273,33 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
 }
 
 fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
-    let reported = |name: &Arc<str>| {
-        let reported = Effect::GroupChanged {
+    let has_effect = |name: &Arc<str>| {
+        let effect = Effect::GroupChanged {
             name: Arc::clone(name),
         };
-        applied.effects.contains(&reported)
+        applied.effects.contains(&effect)
     };
     for group in after.groups(None) {
         let old = before.group(&group.name);
-        assert!(old == Some(group) || reported(&group.name));
+        assert!(old == Some(group) || has_effect(&group.name));
         if let Some(old) = old.filter(|old| *old != group) {
             assert!(only_rollout_advanced(old, group) || group.revision > old.revision);
         }
     }
     for group in before.groups(None) {
-        assert!(after.group(&group.name).is_some() || reported(&group.name));
+        assert!(after.group(&group.name).is_some() || has_effect(&group.name));
     }
-    let reported = |rollout| {
-        let reported = Effect::RolloutChanged { rollout };
-        applied.effects.contains(&reported)
+    let has_effect = |rollout| {
+        let effect = Effect::RolloutChanged { rollout };
+        applied.effects.contains(&effect)
     };
     for record in after.rollout_records(None) {
-        assert!(before.rollout_record(record.id) == Some(record) || reported(record.id));
+        assert!(before.rollout_record(record.id) == Some(record) || has_effect(record.id));
     }
     for record in after.open_rollouts() {
         let group = after
             .group(&record.group)
-            .expect("an open rollout has a group");
+            .expect("an open rollout should have a group");
         let target_hash = after.target_version(group).map(|version| version.hash);
         let is_rolling_back = record.state == crate::records::RolloutState::RollingBack;
         assert_eq!(
@@ -377,7 +376,8 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     }
 }
 
-/// Makes a random entry refer to existing objects, as a node that knows the fleet would.
+/// Makes a random entry refer to existing objects, as a real node's entry would. Most random entries would otherwise be
+/// rejected.
 #[expect(clippy::too_many_lines, reason = "one line for each proposal")]
 pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
     let fence_of = |uid| {

@@ -12,12 +12,12 @@ use super::*;
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
-/// Counts outcomes by kind of proposal, to detect a generator whose entries are all rejected.
+/// The number of entries for each kind of proposal. It is used to detect a generator whose entries are all rejected.
 type KindCounts = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Initialize { .. } => "found",
+        Proposal::Initialize { .. } => "initialize",
         Proposal::RegisterNode(_) => "register",
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
@@ -80,26 +80,29 @@ fn kind(proposal: &Proposal) -> &'static str {
     }
 }
 
+/// Counts the entry in `recorded` if it wrote an audit record, and in `effective` if it was neither rejected nor a no-
+/// op.
 fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, applied: &Applied) {
     let mut puts = applied.puts.iter();
     if puts.any(|put| matches!(put, (RowKey::Audit(_), Some(_)))) {
-        let mut recorded = recorded.lock().expect("the lock is not poisoned");
+        let mut recorded = recorded.lock().expect("lock should be unpoisoned");
         *recorded.entry(kind(&entry.proposal)).or_default() += 1;
     }
-    let marked = matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
-    let empty = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !marked;
-    let empty = empty || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
-    if !empty && !matches!(applied.outcome, Outcome::Rejected(_)) {
+    let changed_any =
+        matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
+    let is_no_op = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !changed_any;
+    let is_no_op = is_no_op || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
+    if !is_no_op && !matches!(applied.outcome, Outcome::Rejected(_)) {
         *effective
             .lock()
-            .expect("the lock is not poisoned")
+            .expect("lock should be unpoisoned")
             .entry(kind(&entry.proposal))
             .or_default() += 1;
     }
 }
 
-/// A group of three agents whose second version is being rolled out, or has already failed on one of them. Random
-/// logs rarely reach this state.
+/// Returns entries that create a group of three agents whose second version is being rolled out, or has already failed
+/// on one of them. Random logs rarely reach this state.
 fn rollout_prefix(failed: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
     let node = Proposal::RegisterNode(RegisterNode {
@@ -218,6 +221,7 @@ fn any_log_preserves_the_invariants() {
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let result = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
         let mut checked = CheckedLog::default();
+        // Three logs in four start with a rollout. In one of the three, the rollout has already failed.
         if entries.len() % 4 != 0 {
             for entry in rollout_prefix(entries.len() % 4 == 1) {
                 let applied = checked.apply(&entry);
@@ -236,10 +240,11 @@ fn any_log_preserves_the_invariants() {
     if let Err(error) = result {
         panic!("{error}");
     }
-    let effective = effective.into_inner().expect("the lock is not poisoned");
+    let effective = effective.into_inner().expect("lock should be unpoisoned");
+    // Each kind of proposal that the generator produces must have taken effect.
     assert_eq!(effective.len(), 54, "kinds that took effect: {effective:?}");
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
-    let recorded = recorded.into_inner().expect("the lock is not poisoned");
+    let recorded = recorded.into_inner().expect("lock should be unpoisoned");
     let kinds: BTreeSet<_> = recorded.keys().copied().collect();
     assert_eq!(
         kinds,
@@ -253,7 +258,7 @@ proptest! {
 
     /// A copy of the fleet does not change when further entries are applied to the original.
     #[test]
-    fn a_copy_never_changes(entries in prop::collection::vec(entry(), 1..60), copy_at in 0..60_usize) {
+    fn a_clone_ignores_new_entries(entries in prop::collection::vec(entry(), 1..60), copy_at in 0..60_usize) {
         let mut log = Log::default();
         let mut copy = None;
         for (position, mut entry) in entries.into_iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Invitations, regions and their rosters.
+//! Tests connections to regions (other Ampora clusters): invitations, names, and rosters (the keys and addresses of a
+//! region's nodes).
 
 use super::model::CheckedLog;
 use super::*;
@@ -41,7 +42,7 @@ fn add(lineage: u128) -> RegionStep {
     })
 }
 
-/// A fleet with lineage 1 whose entries are checked against the model.
+/// A cluster whose lineage (its identity) is 1. The invariants are checked after each entry.
 struct Cluster {
     log: CheckedLog,
     name: &'static str,
@@ -82,13 +83,13 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn assert_rejected(&mut self, name: &str, step: RegionStep, why: RegionRejection) {
-        assert_eq!(self.change(name, step), Err(why.into()));
+    fn assert_rejected(&mut self, name: &str, step: RegionStep, reason: RegionRejection) {
+        assert_eq!(self.change(name, step), Err(reason.into()));
     }
 }
 
 #[test]
-fn an_invitation_works_once_and_only_in_time() {
+fn an_invitation_can_be_accepted_once_and_only_before_it_expires() {
     let mut eu = Cluster::new();
     for (name, hash) in [("us", 1), ("us", 2), ("ap", 3)] {
         eu.change(name, invite(hash)).unwrap();
@@ -180,7 +181,7 @@ fn a_restore_ends_invitations() {
         lineage: 9,
         index: 3,
         wall_ms: 0,
-        made_ms: 0,
+        backup_ms: 0,
         node: NODE,
         source: "".into(),
     });

@@ -1,7 +1,7 @@
-//! Restoring a fleet from a backup.
+//! Tests how the replicated state changes when it is restored from a backup.
 
 use super::*;
-use crate::fleet::{JUMP, Restore};
+use crate::fleet::{RESTORE_OFFSET, Restore};
 use crate::proposal::{NoteSnapshot, SnapshotStep};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Role, Token};
 use crate::rows::{Row, RowKey};
@@ -13,19 +13,19 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
         lineage: 77,
         index: 900,
         wall_ms: 5_000_000,
-        made_ms: 4_000_000,
+        backup_ms: 4_000_000,
         source: "snap".into(),
     });
     let rows = fleet
         .row_keys()
         .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    let loaded = Fleet::load(rows).expect("the rows can be loaded");
+    let loaded = Fleet::load(rows).expect("the rows should load");
     assert_eq!(loaded, fleet, "the indices match the rows");
     (fleet, applied)
 }
 
 #[test]
-fn sessions_are_void_and_new_fences_and_epochs_are_higher() {
+fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     let last = log.agent(1, "prod");
@@ -63,7 +63,7 @@ fn sessions_are_void_and_new_fences_and_epochs_are_higher() {
         fleet,
         ..log.clone()
     };
-    assert_eq!(after.register(NODE), Epoch(epoch.0 + JUMP + 1));
+    assert_eq!(after.register(NODE), Epoch(epoch.0 + RESTORE_OFFSET + 1));
     let granted = after.batch(vec![claim(2, None)]);
     match &granted[..] {
         [
@@ -72,7 +72,7 @@ fn sessions_are_void_and_new_fences_and_epochs_are_higher() {
                 last_sequence: None,
                 created: false,
             },
-        ] => assert!(fence.0 > last.0 + JUMP),
+        ] => assert!(fence.0 > last.0 + RESTORE_OFFSET),
         other => panic!("{other:?}"),
     }
 }
@@ -95,20 +95,23 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
     };
     let restart = create(Action::Restart, Target::Agent(uid(1)));
     let push = create(Action::PushConfig, Target::Agent(uid(1)));
-    let many = create(Action::Restart, Target::Selector(selector("*")));
+    let restart_all = create(Action::Restart, Target::Selector(selector("*")));
     let (fleet, _) = restored(&log.fleet);
     let state = |id| fleet.delivery(id, uid(1)).map(|found| found.state.clone());
     let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
     assert_eq!(state(restart), Some(unknown));
     assert_eq!(state(push), Some(DeliveryState::Queued));
-    assert_eq!(state(many), None);
-    let done = |id| {
+    assert_eq!(state(restart_all), None);
+    let is_done = |id| {
         matches!(
             fleet.dispatch(id).unwrap().state,
             DispatchState::Done { .. }
         )
     };
-    assert_eq!([restart, push, many].map(done), [true, false, true]);
+    assert_eq!(
+        [restart, push, restart_all].map(is_done),
+        [true, false, true]
+    );
     assert_eq!(fleet.expanding().count(), 0);
 }
 
@@ -188,6 +191,6 @@ fn tokens_created_by_other_nodes_are_removed() {
     }
     assert_eq!(log.outcome(token("5eb1".into(), 3)), Outcome::Done);
     let (fleet, _) = restored(&log.fleet);
-    let works = |n: u8| fleet.token(&[n; 32]).is_some();
-    assert_eq!([1, 2, 3].map(works), [true, false, true]);
+    let is_valid = |n: u8| fleet.token(&[n; 32]).is_some();
+    assert_eq!([1, 2, 3].map(is_valid), [true, false, true]);
 }

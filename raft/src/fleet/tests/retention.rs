@@ -1,4 +1,4 @@
-//! Removing agents, versions, dispatches and other data.
+//! Tests the removal of agents, versions, dispatches and other data, on request or when their retention period ends.
 
 use super::labels::labels;
 use super::*;
@@ -17,15 +17,15 @@ fn removed(outcome: &Outcome) -> (u32, bool) {
 }
 
 impl Log {
-    fn leave(&mut self, n: u64) {
+    fn disconnect(&mut self, n: u64) {
         let session = self
             .fleet
             .agent_record(uid(n))
-            .expect("the agent exists")
+            .expect("agent should exist")
             .session;
         let release = SessionOp::Release {
             uid: uid(n),
-            fence: session.expect("the agent has an owner").fence,
+            fence: session.expect("agent should be owned").fence,
             reason: ReleaseReason::Lost,
             last_sequence: Some(4),
         };
@@ -65,7 +65,7 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     let dispatch = log.dispatch(Target::Agent(uid(1)));
     let sent = log.dispatch(Target::Agent(uid(1)));
     assert!(log.mark(sent, 1, MarkTo::Sent { fence, hash: None }));
-    log.leave(1);
+    log.disconnect(1);
     assert_eq!(
         log.forget(1, None),
         Outcome::Removed {
@@ -79,7 +79,7 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     let done = log
         .fleet
         .dispatch(dispatch)
-        .expect("the dispatch is kept")
+        .expect("dispatch should remain")
         .state;
     assert!(matches!(done, DispatchState::Done { .. }));
     assert_eq!(log.state(sent, 1), Some(DeliveryState::Sent));
@@ -89,9 +89,9 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     );
     let again = log.forget(1, None);
     assert_eq!(again, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
-    let back = log.batch(vec![claim(1, None)]);
+    let reconnected = log.batch(vec![claim(1, None)]);
     assert!(matches!(
-        back[..],
+        reconnected[..],
         [OpOutcome::Granted {
             created: true,
             last_sequence: None,
@@ -127,7 +127,7 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
     let ids: Vec<_> = (0..600)
         .map(|_| log.dispatch(Target::Agent(uid(1))))
         .collect();
-    log.leave(1);
+    log.disconnect(1);
     let mut steps = 0;
     loop {
         let applied = log.apply(Proposal::ForgetAgent {
@@ -145,6 +145,7 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
             break;
         }
     }
+    // Each of the 600 deliveries changes two rows, and one entry changes at most 512 rows.
     assert_eq!(steps, 3);
     let forgotten = Some(DeliveryState::Failed(DeliveryError::AgentForgotten));
     assert!(ids.iter().all(|id| log.state(*id, 1) == forgotten));
@@ -159,7 +160,7 @@ fn forget_agents(agents: &[u64]) -> Retention {
 }
 
 #[test]
-fn agents_are_removed_by_fleet_time() {
+fn disconnected_agents_are_removed_when_their_retention_ends() {
     let mut log = Log::with_node();
     for n in 1..=4 {
         log.agent(n, "prod");
@@ -172,7 +173,7 @@ fn agents_are_removed_by_fleet_time() {
     assert_eq!(log.batch(vec![report(3, offered)]), [OpOutcome::Done]);
     log.time_ms = 1_000;
     for n in 1..=3 {
-        log.leave(n);
+        log.disconnect(n);
     }
     let agents = [1, 2, 3, 4, 9];
     let remaining = |log: &Log| -> Vec<u64> {
@@ -186,13 +187,13 @@ fn agents_are_removed_by_fleet_time() {
     assert_eq!(
         remaining(&log),
         [2, 3, 4],
-        "it had neither a label nor a configuration"
+        "agent 1 had neither a server label nor a configuration"
     );
     log.time_ms = 7 * DAY_MS + 999;
     assert_eq!(log.run_retention(forget_agents(&agents)), 0);
     log.time_ms += 1;
     assert_eq!(log.run_retention(forget_agents(&agents)), 2);
-    assert_eq!(remaining(&log), [4], "it is connected");
+    assert_eq!(remaining(&log), [4], "agent 4 is connected");
     let many = Proposal::Retention(forget_agents(&vec![1; AGENTS_STEP + 1]));
     assert!(matches!(
         log.outcome(many),
@@ -207,8 +208,8 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     log.time_ms = DAY_MS;
     log.register(NODE);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0);
-    let record = log.fleet.agent_record(uid(1)).expect("the agent exists");
-    let released = record.released.expect("the release is recorded");
+    let record = log.fleet.agent_record(uid(1)).expect("agent should exist");
+    let released = record.released.expect("release should be recorded");
     assert_eq!(
         (released.reason, released.at_ms),
         (ReleaseReason::OwnerDied, DAY_MS)
@@ -264,7 +265,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         let edge = log
             .fleet
             .configuration("edge")
-            .expect("the configuration exists");
+            .expect("configuration should exist");
         edge.versions.iter().map(|version| version.number).collect()
     };
     let bodies = log
@@ -292,7 +293,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
     );
     assert_eq!(log.run_retention(trim()), 0);
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("the row is in memory");
+        let row = log.fleet.row(&key).expect("row should be in memory");
         (key, row)
     });
     assert!(
@@ -321,7 +322,7 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
     let cursor_of = |log: &Log| match log
         .fleet
         .dispatch(large)
-        .expect("the dispatch exists")
+        .expect("dispatch should exist")
         .state
     {
         DispatchState::Expanding { cursor } => Some(cursor),
@@ -345,12 +346,12 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
     assert_eq!(log.fleet.deliveries(large, None).count(), 900);
     log.time_ms += 1;
     assert_eq!(log.run_retention(retire()), 1);
-    let left: Vec<_> = log
+    let remaining: Vec<_> = log
         .fleet
         .dispatches(None)
         .map(|dispatch| dispatch.id)
         .collect();
-    assert_eq!(left, [open]);
+    assert_eq!(remaining, [open]);
     assert_eq!(log.fleet.deliveries(large, None).count(), 0);
 }
 
@@ -365,6 +366,7 @@ fn idempotency_keys_are_removed_after_a_day() {
         log.entry(entry(n, n));
     }
     log.time_ms = KEY_KEPT_MS + 1_100;
+    // The keys from the times 0 to 1 100 have expired.
     assert_eq!(log.run_retention(Retention::ExpireKeys), 1_101);
     assert_eq!(log.fleet.oldest_key_ms(), Some(1_101));
     assert_eq!(log.run_retention(Retention::ExpireKeys), 0);
@@ -398,9 +400,9 @@ fn unused_bodies_are_removed() {
 }
 
 #[test]
-fn a_version_that_expects_its_predecessor_is_created_once() {
+fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
     let mut log = Log::with_node();
-    let after = |log: &mut Log, newest, n: u8| {
+    let create_after = |log: &mut Log, newest, n: u8| {
         log.outcome(Proposal::StageBody(StageBody {
             hash: hash(n),
             part: 0,
@@ -419,19 +421,19 @@ fn a_version_that_expects_its_predecessor_is_created_once() {
     };
     let refused =
         |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });
-    assert_eq!(after(&mut log, 1, 1), refused(0, 1));
+    assert_eq!(create_after(&mut log, 1, 1), refused(0, 1));
     assert!(matches!(
-        after(&mut log, 0, 1),
+        create_after(&mut log, 0, 1),
         Outcome::Version { created: true, .. }
     ));
-    assert_eq!(after(&mut log, 0, 2), refused(1, 0));
+    assert_eq!(create_after(&mut log, 0, 2), refused(1, 0));
     assert!(matches!(
-        after(&mut log, 1, 2),
+        create_after(&mut log, 1, 2),
         Outcome::Version { created: true, .. }
     ));
     assert_eq!(
-        after(&mut log, 1, 2),
+        create_after(&mut log, 1, 2),
         refused(2, 1),
-        "also for existing content"
+        "the check also applies if the content is unchanged"
     );
 }

@@ -1,4 +1,4 @@
-//! Rollouts: steps, failures, quarantine, reverts.
+//! Tests rollouts, which move a group to another configuration version: steps, failures, quarantine and reverts.
 
 mod quarantine;
 
@@ -9,7 +9,8 @@ use crate::outcome::Rejection;
 use crate::proposal::{MoveRollout, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, Group, Health, Pace, RolloutRules};
 
-/// Four agents in the group `g`, which has slow start, run version 1 of `edge`. Version `n` has the hash `n`.
+/// Creates the group `g` with four agents that run version 1 of `edge`. Versions 1 to 3 exist, and version `n` has the
+/// hash `n`.
 pub(super) fn settled() -> Log {
     let mut log = Log::with_node();
     for n in 1..=4 {
@@ -25,6 +26,7 @@ pub(super) fn settled() -> Log {
     log
 }
 
+/// Assigns this version of `edge` to the group `g`.
 pub(super) fn put(log: &mut Log, version: u32, pace: Pace) {
     let outcome = log.outcome(Proposal::PutGroup(PutGroup {
         name: "g".into(),
@@ -69,26 +71,32 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
 }
 
 fn group(log: &Log) -> &Group {
-    log.fleet.group("g").expect("the group exists")
+    log.fleet.group("g").expect("group should exist")
 }
 
 /// The desired versions of the four agents.
 pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
     [1, 2, 3, 4].map(|n| {
-        let record = log.fleet.agent_record(uid(n)).expect("the agent exists");
+        let record = log.fleet.agent_record(uid(n)).expect("agent should exist");
         let desired = log.fleet.desired(record);
         desired.version.map(|version| version.version)
     })
 }
 
+/// Builds a rollout step for the current revision of the rollout.
 pub(super) fn step(log: &Log, to: RolloutMove) -> Proposal {
     Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log.fleet.rollout("g").expect("the rollout exists").revision,
+        seen: log
+            .fleet
+            .rollout("g")
+            .expect("rollout should exist")
+            .revision,
         to,
     })
 }
 
+/// Returns the step that offers the next version to all four agents.
 pub(super) fn full_batch() -> RolloutMove {
     RolloutMove::Window {
         threshold: u64::MAX,
@@ -102,7 +110,7 @@ pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
 }
 
 fn quarantined_versions(log: &Log) -> Vec<u32> {
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let quarantined = rollout.quarantined.iter();
     quarantined
         .map(|quarantined| quarantined.version.version)
@@ -137,17 +145,20 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
         outcome,
         Outcome::Rejected(Rejection::StaleRollout("g".into()))
     );
-    let back = RolloutMove::Window {
+    let shrink = RolloutMove::Window {
         threshold: 5,
         size: 1,
     };
-    let back = step(&log, back);
+    let shrink = step(&log, shrink);
     assert!(
-        matches!(log.outcome(back), Outcome::Rejected(_)),
+        matches!(log.outcome(shrink), Outcome::Rejected(_)),
         "the threshold only grows"
     );
     apply_step(&mut log, RolloutMove::Settle);
-    let assignment = group(&log).assignment.clone().expect("assigned");
+    let assignment = group(&log)
+        .assignment
+        .clone()
+        .expect("a version should be assigned");
     assert_eq!(assignment.settled.map(|settled| settled.version), Some(2));
     assert!(assignment.next.is_none());
     assert_eq!(
@@ -155,8 +166,8 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
         revision,
         "a step does not change the revision"
     );
-    let over = step(&log, RolloutMove::Settle);
-    assert!(matches!(log.outcome(over), Outcome::Rejected(_)));
+    let second_settle = step(&log, RolloutMove::Settle);
+    assert!(matches!(log.outcome(second_settle), Outcome::Rejected(_)));
 }
 
 #[test]
@@ -180,7 +191,7 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     assert_eq!(
         log.outcome(revert()),
         Outcome::Group {
-            group: log.fleet.group("g").expect("the group exists").clone(),
+            group: log.fleet.group("g").expect("group should exist").clone(),
             created: false
         }
     );
@@ -194,7 +205,7 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
     for n in 1..=4 {
         log.agent(n, "prod");
     }
-    // The last two have an effective configuration without files.
+    // The last two bodies (agents 1 and 4) encode an effective configuration without files.
     let bodies = [(2, vec![1]), (1, vec![]), (4, vec![10, 0])];
     for (n, body) in bodies {
         let update = AgentUpdate {
@@ -254,7 +265,10 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
         "failures of the replaced version do not count"
     );
     put(&mut log, 1, Pace::SlowStart);
-    let assignment = group(&log).assignment.clone().expect("assigned");
+    let assignment = group(&log)
+        .assignment
+        .clone()
+        .expect("a version should be assigned");
     assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
@@ -265,7 +279,10 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
         "repeating the change has no effect"
     );
     put(&mut log, 2, Pace::AllAtOnce);
-    let assignment = group(&log).assignment.clone().expect("assigned");
+    let assignment = group(&log)
+        .assignment
+        .clone()
+        .expect("a version should be assigned");
     assert!(
         assignment.next.is_none(),
         "the change applies to all agents at once"
@@ -283,7 +300,7 @@ fn a_change_of_members_restarts_the_rollout() {
         log.fleet
             .running_rollouts()
             .next()
-            .expect("a rollout is running")
+            .expect("rollout should be running")
             .2
             .size,
         0
@@ -293,25 +310,37 @@ fn a_change_of_members_restarts_the_rollout() {
 #[test]
 fn a_revert_returns_to_one_previous_version() {
     let mut log = settled();
-    let nothing = Outcome::Rejected(Rejection::NothingToRevert("g".into()));
-    assert_eq!(log.outcome(revert()), nothing);
+    let rejected = Outcome::Rejected(Rejection::NothingToRevert("g".into()));
+    assert_eq!(log.outcome(revert()), rejected);
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     log.outcome(revert());
-    assert_eq!(desired_versions(&log), [Some(1); 4], "under way");
-    assert_eq!(log.outcome(revert()), nothing);
+    assert_eq!(
+        desired_versions(&log),
+        [Some(1); 4],
+        "revert during a rollout"
+    );
+    assert_eq!(log.outcome(revert()), rejected);
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     apply_step(&mut log, RolloutMove::Settle);
     log.outcome(revert());
-    assert_eq!(desired_versions(&log), [Some(1); 4], "settled");
+    assert_eq!(
+        desired_versions(&log),
+        [Some(1); 4],
+        "revert after a rollout"
+    );
     assert_eq!(
         log.outcome(revert()),
-        nothing,
+        rejected,
         "a second revert does not undo the first"
     );
     log.group("g", 0, "*", Assign::Nothing);
     assert_eq!(desired_versions(&log), [None; 4]);
     log.outcome(revert());
-    assert_eq!(desired_versions(&log), [Some(1); 4], "unassigned");
+    assert_eq!(
+        desired_versions(&log),
+        [Some(1); 4],
+        "revert after unassigning"
+    );
 }

@@ -1,4 +1,4 @@
-//! The records of rollouts: start, counters and end.
+//! Tests the record that the fleet stores for each rollout: when it starts, what it counts, and how it ends.
 
 mod stages;
 
@@ -12,7 +12,7 @@ use crate::outcome::Rejection;
 use crate::proposal::{RolloutCommand, RolloutMove, RolloutNote};
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
 
-/// Like `settled`, at the feature level of rollout records.
+/// Like `settled`, but at a feature level at which rollouts are recorded.
 fn settled_with_records() -> Log {
     let mut log = settled();
     let level = FEATURE_LEVEL;
@@ -25,14 +25,16 @@ fn settled_with_records() -> Log {
 
 fn newest(log: &Log) -> RolloutRecord {
     let mut records = log.fleet.rollout_records(None);
-    (**records.next().expect("a rollout record exists")).clone()
+    (**records.next().expect("rollout record should exist")).clone()
 }
 
+/// Returns the states of all recorded rollouts, newest first.
 fn states(log: &Log) -> Vec<RolloutState> {
     let records = log.fleet.rollout_records(None);
     records.map(|record| record.state).collect()
 }
 
+/// Applies an operator's command to the newest rollout.
 fn steer(log: &mut Log, to: RolloutCommand) -> Outcome {
     let rollout = newest(log).id;
     log.outcome(Proposal::SteerRollout { rollout, to })
@@ -65,7 +67,7 @@ fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
 }
 
 #[test]
-fn a_fleet_with_older_nodes_has_no_records() {
+fn rollouts_are_not_recorded_at_a_low_feature_level() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     assert!(states(&log).is_empty());
@@ -127,10 +129,10 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
     assert_eq!(newest(&log).state, RolloutState::Running);
     note(&mut log, true);
     assert_eq!(newest(&log).state, RolloutState::Succeeded);
-    let over = newest(&log);
+    let ended = newest(&log);
     assert_eq!(
         steer(&mut log, RolloutCommand::RollBack),
-        Outcome::Rejected(Rejection::RolloutOver(over.id))
+        Outcome::Rejected(Rejection::RolloutOver(ended.id))
     );
 }
 
@@ -169,11 +171,11 @@ fn a_rolled_back_rollout_keeps_its_failures() {
         report_config_status(&mut log, n, 1, ConfigStatus::Applied);
     }
     note(&mut log, true);
-    let back = newest(&log);
-    assert_eq!(back.state, RolloutState::RolledBack);
-    assert_eq!((back.counts.failed, back.counts.confirmed), (3, 3));
-    let [failure] = &back.failures[..] else {
-        panic!("{back:?}");
+    let record = newest(&log);
+    assert_eq!(record.state, RolloutState::RolledBack);
+    assert_eq!((record.counts.failed, record.counts.confirmed), (3, 3));
+    let [failure] = &record.failures[..] else {
+        panic!("{record:?}");
     };
     assert_eq!((&*failure.message, failure.agents), ("broken pipe", 3));
     assert_eq!(failure.examples, [uid(1), uid(2), uid(3)]);
@@ -183,7 +185,7 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     });
     assert_eq!(newest(&log).state, RolloutState::Running);
     assert!(
-        newest(&log).id > back.id,
+        newest(&log).id > record.id,
         "a new offer starts another rollout"
     );
 }
@@ -206,8 +208,8 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     assert_eq!(newest(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
-    let candidate = rollout.candidate.as_ref().expect("a candidate exists");
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
+    let candidate = rollout.candidate.as_ref().expect("candidate should exist");
     assert!(candidate.failed.is_empty(), "failures count from zero");
     apply_step(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
@@ -216,7 +218,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
 
 #[test]
 fn a_rollback_and_a_revert_end_the_same_rollout() {
-    for by_group in [true, false] {
+    for uses_revert in [true, false] {
         for has_settled in [true, false] {
             let mut log = settled_with_records();
             put(&mut log, 2, Pace::SlowStart);
@@ -224,7 +226,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
             if has_settled {
                 apply_step(&mut log, RolloutMove::Settle);
             }
-            if by_group {
+            if uses_revert {
                 log.outcome(revert());
             } else {
                 steer(&mut log, RolloutCommand::RollBack);
@@ -238,8 +240,11 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
     put(&mut log, 2, Pace::AllAtOnce);
     note(&mut log, true);
     log.outcome(revert());
-    let back = newest(&log);
-    assert_eq!((back.to.version, back.state), (1, RolloutState::Running));
+    let record = newest(&log);
+    assert_eq!(
+        (record.to.version, record.state),
+        (1, RolloutState::Running)
+    );
     assert_eq!(states(&log).len(), 2, "the first rollout had ended");
 }
 
@@ -265,17 +270,17 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     let delete = || Proposal::DeleteConfiguration {
         name: "edge".into(),
     };
-    let used = Rejection::ConfigurationInUse {
+    let in_use = Rejection::ConfigurationInUse {
         configuration: "edge".into(),
         group: "g".into(),
     };
-    assert_eq!(log.outcome(delete()), Outcome::Rejected(used));
+    assert_eq!(log.outcome(delete()), Outcome::Rejected(in_use));
     log.group("g", 0, "*", Assign::Nothing);
-    let all = Outcome::Removed {
+    let all_removed = Outcome::Removed {
         count: 3,
         more: false,
     };
-    assert_eq!(log.outcome(delete()), all);
+    assert_eq!(log.outcome(delete()), all_removed);
     assert!(log.fleet.configuration("edge").is_none() && log.fleet.body(&hash(1)).is_none());
     assert!(matches!(log.outcome(revert()), Outcome::Rejected(_)));
     assert_eq!(log.version("edge", 1), 1);
@@ -291,6 +296,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
     assert_eq!(desired_versions(&log), [2, 1, 2, 1].map(Some));
     apply_step(&mut log, first_batch(&[1, 2]));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
+    // The first batch can have at most 80 agents.
     let too_many = log.outcome(step(&log, first_batch(&[1; 81])));
     assert!(matches!(
         too_many,
@@ -313,7 +319,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
 }
 
 #[test]
-fn resuming_frees_the_places_of_absent_agents_in_the_first_batch() {
+fn resuming_removes_disconnected_agents_from_the_first_batch() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));

@@ -1,4 +1,4 @@
-//! A search finds the same agents as a check of all agents, for any fleet and step size.
+//! Tests that a search by selector finds the same agents as a full scan, for any fleet and step size.
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -33,12 +33,16 @@ fn labels() -> impl Strategy<Value = Labels> {
     btree_map(key, "[abc]".prop_map(Arc::<str>::from), 0..3)
 }
 
-/// Creates a fleet with these agents: their reported labels, whether these are scalars, and the labels from
-/// operators.
+/// Creates a fleet. Each tuple is one agent: its number, its reported labels, whether these are scalars, and its server
+/// labels.
 fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     let mut log = Log::with_node();
     log.claim(0);
-    let blank = (**log.fleet.agent_record(uid(0)).expect("claimed")).clone();
+    let blank = (**log
+        .fleet
+        .agent_record(uid(0))
+        .expect("the claim should create a record"))
+    .clone();
     let mut rows = std::collections::BTreeMap::new();
     for (n, reported, scalar, server) in agents {
         let label = |(key, value)| Label { key, value, scalar };
@@ -56,7 +60,7 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
         rows.insert(RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
     }
     rows.insert(RowKey::Meta, Row::Meta(Arc::new(FleetMeta::default())));
-    Fleet::load(rows.into_iter()).expect("the rows can be loaded")
+    Fleet::load(rows.into_iter()).expect("the rows should load")
 }
 
 fn search_all(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<InstanceUid> {

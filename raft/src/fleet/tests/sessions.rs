@@ -1,4 +1,7 @@
-//! Sessions of agents: epochs, fences, batches and reports.
+//! Tests how nodes claim and release the sessions of agents, and how reports are applied.
+//!
+//! An epoch numbers the registrations of a node, and a fence numbers the owners of a session. An operation with an
+//! outdated epoch or fence has no effect.
 
 use super::*;
 use crate::effect::Effect;
@@ -29,7 +32,10 @@ fn each_registration_starts_an_epoch_and_fences_the_previous_one() {
     };
     let late = log.outcome(Proposal::MarkDeliveries(marks));
     assert_eq!(late, Outcome::Rejected(Rejection::Fenced(first)));
-    let orphan = log.fleet.agent_record(uid(1)).expect("the agent exists");
+    let orphan = log
+        .fleet
+        .agent_record(uid(1))
+        .expect("the agent should exist");
     assert!(
         !log.fleet.session_valid(orphan),
         "the epoch of its owner has ended"
@@ -58,7 +64,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     let epoch = log.register(other);
     let stale = Some(Fence(fence.0 - 1));
     for expect in [None, stale, Some(Fence(fence.0 + 1))] {
-        let number = log.fleet.node(other).expect("the node exists").batch + 1;
+        let number = log.fleet.node(other).expect("the node should exist").batch + 1;
         let outcome = log.outcome(batch(other, epoch, number, vec![claim(1, expect)]));
         let Outcome::Batch(outcomes) = outcome else {
             panic!("{outcome:?}");
@@ -79,7 +85,10 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     };
     let outcomes = log.batch(vec![report(1, update), release(1, fence)]);
     assert_eq!(outcomes, [OpOutcome::NotOwner, OpOutcome::NotOwner]);
-    let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
+    let agent = log
+        .fleet
+        .agent_record(uid(1))
+        .expect("the agent should exist");
     assert_eq!(agent.session.map(|session| session.node), Some(other));
     assert_eq!(agent.capabilities, 0);
 }
@@ -119,15 +128,15 @@ fn after_a_crash_the_sequence_number_is_unknown() {
 fn only_new_agents_are_rejected_at_the_limit() {
     let mut log = Log::with_node();
     log.claim(1);
-    let full = Proposal::NodeBatch(NodeBatch {
+    let batch_at_limit = Proposal::NodeBatch(NodeBatch {
         node: NODE,
         epoch: log.epoch(),
         number: 2,
         agents_max: 1,
         ops: vec![claim(1, None), claim(2, None)],
     });
-    let Outcome::Batch(outcomes) = log.outcome(full) else {
-        panic!("refused");
+    let Outcome::Batch(outcomes) = log.outcome(batch_at_limit) else {
+        panic!("the batch should be applied");
     };
     assert!(matches!(
         outcomes[..],
@@ -157,9 +166,10 @@ fn reports_replace_only_the_fields_that_they_contain() {
     let agent = log
         .fleet
         .agent_record(uid(1))
-        .expect("the agent exists")
+        .expect("the agent should exist")
         .clone();
-    let health = agent.health.clone().expect("reported");
+    let health = agent.health.clone().expect("health should be stored");
+    // `since_ms` remains the wall time of the first report, because the agent has been unhealthy since then.
     assert_eq!((&*health.last_error, health.since_ms), ("b", 1_005_000));
     assert_eq!(
         (agent.capabilities, agent.description.labels.len()),
@@ -178,7 +188,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
 }
 
 #[test]
-fn a_failure_is_kept_after_a_rollback_until_the_version_is_applied() {
+fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
     let mut report_status = |n: u8, status, error: &str| {
@@ -193,7 +203,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_version_is_applied() {
         log.batch(vec![report(1, update)]);
         log.fleet
             .agent_record(uid(1))
-            .expect("the agent exists")
+            .expect("the agent should exist")
             .config
             .clone()
     };
@@ -213,6 +223,7 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
     let before = log.fleet.agent_record(uid(1)).cloned();
+    // A hash may have at most 64 bytes.
     let large = AgentUpdate {
         components_hash: Some(vec![1; 65]),
         ..AgentUpdate::default()
@@ -240,7 +251,9 @@ fn an_agent_is_visible_once_it_has_a_description() {
     log.group("all", 0, "*", Assign::Nothing);
     let is_visible = |log: &Log, n: u64| {
         let fleet = &log.fleet;
-        let record = fleet.agent_record(uid(n)).expect("claimed");
+        let record = fleet
+            .agent_record(uid(n))
+            .expect("the claim should create a record");
         let exists = fleet.agent(uid(n)).is_some();
         assert_eq!(fleet.agents(None).any(|agent| agent.uid == uid(n)), exists);
         assert_eq!(fleet.undescribed().all(|agent| agent.uid != uid(n)), exists);
@@ -268,7 +281,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
     let labels = &log
         .fleet
         .agent(uid(2))
-        .expect("the agent exists")
+        .expect("the agent should exist")
         .description
         .labels;
     assert_eq!(&*labels[0].value, "prod");
@@ -304,7 +317,10 @@ fn a_change_of_uid_moves_the_record_and_queued_deliveries() {
         ]
     );
     assert!(log.fleet.agent_record(uid(1)).is_none());
-    let moved = log.fleet.agent_record(uid(2)).expect("renamed");
+    let moved = log
+        .fleet
+        .agent_record(uid(2))
+        .expect("the record should have the new uid");
     assert_eq!(moved.session.map(|session| session.fence), Some(fence));
     assert_eq!(log.state(queued, 2), Some(DeliveryState::Queued));
     assert_eq!(log.state(queued, 1), None);

@@ -1,4 +1,6 @@
-//! Variables of groups: a group can always render the versions that it offers or would return to.
+//! Tests that a group can always render the versions that it offers or could revert to.
+//!
+//! Rendering replaces the variables in the files of a version with the values of the group.
 
 use proptest::prelude::*;
 
@@ -15,7 +17,8 @@ fn values(value: u8) -> Variables {
     Variables::from([("site".into(), value.to_string().into())])
 }
 
-/// Assigns a version whose hash is its number. With the value 0 it renders as itself.
+/// Returns the assignment of a version whose hash is its number. The rendered hash is `10 * value + version`, so the
+/// value 0 leaves the hash unchanged.
 fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
     let group = PutGroup {
         name: "prod".into(),
@@ -46,20 +49,24 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
         log.outcome(Proposal::PutRenderedGroup(group, rendered))
     };
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
-    assert_eq!(put(|it| it.hashes = None), outdated);
-    assert_eq!(put(|it| it.hashes = Some((hash(2), hash(12)))), outdated);
-    assert_eq!(put(|it| it.sets_values = false), outdated);
+    assert_eq!(put(|input| input.hashes = None), outdated);
+    assert_eq!(
+        put(|input| input.hashes = Some((hash(2), hash(12)))),
+        outdated
+    );
+    assert_eq!(put(|input| input.sets_values = false), outdated);
     assert!(matches!(put(|_| ()), Outcome::Group { .. }));
     assert!(matches!(
-        put(|it| it.sets_values = false),
+        put(|input| input.sets_values = false),
         Outcome::Group { .. }
     ));
-    let large = put(|it| it.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into());
+    let large =
+        put(|input| input.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into());
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
-/// A fleet with one node, one agent and two versions. A single failure quarantines a version.
-fn prepared() -> CheckedLog {
+/// Returns a log with one node, one agent and two versions. A single failure quarantines a version.
+fn log_with_two_versions() -> CheckedLog {
     let text: Arc<str> = "edge".into();
     let rules = RolloutRules {
         quarantine_failures: 1,
@@ -101,7 +108,8 @@ fn prepared() -> CheckedLog {
     checked
 }
 
-fn step(
+/// Returns the proposal that the randomly chosen `kind` selects, or `None` if the current state does not allow it.
+fn proposal_for_step(
     fleet: &Fleet,
     batches: &mut u64,
     (kind, version, value): (u8, u8, u8),
@@ -156,14 +164,15 @@ fn step(
 fn any_order_of_changes_keeps_the_needed_renderings() {
     let steps = prop::collection::vec((0..11_u8, 1..3_u8, 0..4_u8), 1..30);
     let result = prop::test_runner::TestRunner::deterministic().run(&steps, |steps| {
-        let (mut checked, mut batches) = (prepared(), 1);
+        let (mut checked, mut batches) = (log_with_two_versions(), 1);
         for next in steps {
-            let Some(proposal) = step(&checked.fleet, &mut batches, next) else {
+            let Some(proposal) = proposal_for_step(&checked.fleet, &mut batches, next) else {
                 continue;
             };
             checked.apply(&stamped(0, None, proposal));
             let fleet = &checked.fleet;
             if let Some(Row::Variables(row)) = fleet.row(&RowKey::Variables("prod".into())) {
+                // At most the next, the settled and the previous version need a rendering.
                 prop_assert!(row.renderings.len() <= 3);
             }
             let Some(group) = fleet.group("prod") else {
@@ -177,6 +186,7 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
                 .as_ref()
                 .and_then(|assigned| assigned.settled.as_ref());
             for version in [group.assigned(), settled, previous].into_iter().flatten() {
+                // The tens digit of the hash is the value with which the version was rendered.
                 let expected = Some(version.hash.0[0] / 10)
                     .filter(|value| *value > 0)
                     .map(values);

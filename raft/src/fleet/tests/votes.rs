@@ -1,4 +1,7 @@
-//! Agents that only claim to belong to a group cannot take a working version away from it.
+//! Tests which failures count toward the quarantine of a version. Each failure that counts is a *vote*.
+//!
+//! A *guest* is in a group only because of labels that it reports itself, while the other members have them from their
+//! enrollment token. All guests of one token share one vote, so they cannot quarantine a working version on their own.
 
 use super::*;
 use crate::fleet::SAFETY_LEVEL;
@@ -8,7 +11,7 @@ use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutR
 
 /// Enrolls agents 1 to 4 with the token `prod`, which gives them `env=prod` if `has_labels` is set. Agents of other
 /// tokens only report that label.
-fn fleet(has_labels: bool, selector_text: &str) -> Log {
+fn log_with_rollout(has_labels: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
@@ -62,7 +65,7 @@ fn enroll_agent(log: &mut Log, n: u64, token: &str) {
     log.batch(vec![claim(n, None), report(n, described("prod"))]);
 }
 
-fn fail(log: &mut Log, n: u64) {
+fn report_failure(log: &mut Log, n: u64) {
     report_status(log, n, ConfigStatus::Failed);
 }
 
@@ -88,7 +91,11 @@ fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
     for chunk in guests.chunks(200) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: "g".into(),
-            seen: log.fleet.rollout("g").expect("the rollout exists").revision,
+            seen: log
+                .fleet
+                .rollout("g")
+                .expect("the rollout should exist")
+                .revision,
             to: RolloutMove::Count {
                 unhealthy: chunk.to_vec(),
                 members,
@@ -99,24 +106,24 @@ fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
 }
 
 fn is_quarantined(log: &Log) -> bool {
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let rollout = log.fleet.rollout("g").expect("the rollout should exist");
     !rollout.quarantined.is_empty()
 }
 
 #[test]
 fn guests_of_one_token_have_one_vote() {
-    let mut log = fleet(true, "env=prod");
+    let mut log = log_with_rollout(true, "env=prod");
     for n in 10..30 {
         enroll_agent(&mut log, n, "other");
-        fail(&mut log, n);
+        report_failure(&mut log, n);
     }
-    fail(&mut log, 1);
+    report_failure(&mut log, 1);
     assert!(!is_quarantined(&log), "one guest and one member");
-    let mut others = log.clone();
-    enroll_agent(&mut others, 40, "third");
-    fail(&mut others, 40);
-    assert!(is_quarantined(&others), "two tokens and a member");
-    fail(&mut log, 2);
+    let mut with_third_token = log.clone();
+    enroll_agent(&mut with_third_token, 40, "third");
+    report_failure(&mut with_third_token, 40);
+    assert!(is_quarantined(&with_third_token), "two tokens and a member");
+    report_failure(&mut log, 2);
     assert!(is_quarantined(&log), "two members and a guest");
 }
 
@@ -127,11 +134,11 @@ fn all_failures_count_if_no_token_puts_agents_into_the_group() {
         (true, "*"),
         (true, "reported.env=prod"),
     ] {
-        let mut log = fleet(has_labels, selector_text);
+        let mut log = log_with_rollout(has_labels, selector_text);
         for n in 10..13 {
             assert!(!is_quarantined(&log));
             enroll_agent(&mut log, n, "other");
-            fail(&mut log, n);
+            report_failure(&mut log, n);
         }
         assert!(is_quarantined(&log), "{has_labels} {selector_text}");
     }
@@ -139,41 +146,45 @@ fn all_failures_count_if_no_token_puts_agents_into_the_group() {
 
 #[test]
 fn failures_of_guests_leave_space_for_members() {
-    let mut log = fleet(true, "env=prod");
+    let mut log = log_with_rollout(true, "env=prod");
     report_unhealthy(&mut log, FAILURES_MAX as u64, 1_004);
     let failure_count = |log: &Log| {
-        let rollout = log.fleet.rollout("g").expect("the rollout exists");
+        let rollout = log.fleet.rollout("g").expect("the rollout should exist");
         rollout
             .candidate
             .as_ref()
             .map(|candidate| candidate.failed.len())
     };
     assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2));
-    fail(&mut log, 1);
+    report_failure(&mut log, 1);
     assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2 + 1));
-    fail(&mut log, 2);
+    report_failure(&mut log, 2);
     assert!(is_quarantined(&log));
 }
 
 #[test]
 fn the_settings_determine_the_number_of_votes() {
-    let mut log = fleet(true, "env=prod");
+    let mut log = log_with_rollout(true, "env=prod");
     let rules = RolloutRules {
         quarantine_failures: 1,
         ..RolloutRules::default()
     };
     log.outcome(Proposal::PutRolloutRules { rules });
     enroll_agent(&mut log, 10, "other");
-    fail(&mut log, 10);
+    report_failure(&mut log, 10);
     assert!(is_quarantined(&log), "one vote is enough");
 }
 
 #[test]
 fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
-    let mut log = fleet(false, "env=prod");
+    let mut log = log_with_rollout(false, "env=prod");
     let settle = Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log.fleet.rollout("g").expect("the rollout exists").revision,
+        seen: log
+            .fleet
+            .rollout("g")
+            .expect("the rollout should exist")
+            .revision,
         to: RolloutMove::Settle,
     });
     assert_eq!(log.outcome(settle), Outcome::Done);
@@ -183,37 +194,37 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
 
 #[test]
 fn agents_that_recover_no_longer_count_as_failed() {
-    let mut log = fleet(true, "env=prod");
-    fail(&mut log, 1);
+    let mut log = log_with_rollout(true, "env=prod");
+    report_failure(&mut log, 1);
     for n in 2..=4 {
-        fail(&mut log, n);
+        report_failure(&mut log, n);
         report_status(&mut log, n, ConfigStatus::Applied);
     }
     assert!(!is_quarantined(&log));
     assert_eq!(
         log.fleet
             .open_rollout("g")
-            .expect("the rollout is open")
+            .expect("the rollout should be open")
             .counts
             .failed,
         1
     );
-    fail(&mut log, 2);
-    fail(&mut log, 3);
+    report_failure(&mut log, 2);
+    report_failure(&mut log, 3);
     assert!(is_quarantined(&log), "a new failure counts again");
 }
 
 #[test]
 fn an_agent_that_keeps_failing_and_recovering_ends_up_failed() {
-    let mut log = fleet(true, "env=prod");
+    let mut log = log_with_rollout(true, "env=prod");
     for _ in 0..=FAILURES_MAX {
-        fail(&mut log, 1);
+        report_failure(&mut log, 1);
         report_status(&mut log, 1, ConfigStatus::Applied);
     }
     assert_eq!(
         log.fleet
             .open_rollout("g")
-            .expect("the rollout is open")
+            .expect("the rollout should be open")
             .counts
             .failed,
         1

@@ -30,7 +30,7 @@ impl World {
         if self.nodes[node_index].may_act(self.disabled_rule) {
             if boot_ms >= self.nodes[node_index].next_claim_ms {
                 self.nodes[node_index].next_claim_ms = boot_ms + 1_000;
-                self.release_forgotten(node_index, epoch);
+                self.release_untracked(node_index, epoch);
                 self.claim_unowned(node_index, epoch);
             }
             self.write_or_release(node_index, epoch);
@@ -57,7 +57,7 @@ impl World {
 
     /// Releases resources that the log assigns to the node, but that the node does not consider its own. This happens
     /// when a response or a release is lost.
-    fn release_forgotten(&mut self, node_index: usize, epoch: Epoch) {
+    fn release_untracked(&mut self, node_index: usize, epoch: Epoch) {
         let owner = (node_id(node_index), epoch);
         let agents = (1..=AGENTS).filter_map(|n| {
             let session = self.fleet.agent_record(uid(n))?.session?;
@@ -128,15 +128,15 @@ impl World {
             if self.rng.chance(20_000) {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
-                let note = Proposal::NoteWallTime { begins: false };
-                let note = if self.disabled_rule == DisabledRule::Fences {
-                    note
+                let write = Proposal::NoteWallTime { begins: false };
+                let write = if self.disabled_rule == DisabledRule::Fences {
+                    write
                 } else {
-                    note.under_lease(name.into(), fence)
+                    write.under_lease(name.into(), fence)
                 };
                 self.schedule_message(
                     delay_ms,
-                    Message::Propose(note, Waiter::Write(name, fence.0)),
+                    Message::Propose(write, Waiter::Write(name, fence.0)),
                 );
             }
         }

@@ -7,11 +7,12 @@ use ampora_raft::fleet::Fleet;
 use super::{AGENTS, LEASES, Resource, Violation, World};
 use crate::leader::node_id;
 
-/// The tolerance of I6. Each new leader rounds its start time down by less than a millisecond.
+/// The tolerance for [`Violation::InvalidFleetTime`]. Each new leader rounds its start time down by less than a
+/// millisecond.
 const ROUNDING_US: i64 = 100_000;
 
 impl World {
-    /// Checks I1: at most one node acts as the owner of each resource.
+    /// Checks that at most one node acts as the owner of each resource.
     pub(super) fn check_owners(&mut self) {
         let mut acted_for = BTreeSet::new();
         let mut duplicates = 0;
@@ -28,7 +29,7 @@ impl World {
         }
     }
 
-    /// Checks I3: a replica that applies the log later, or is loaded from rows in between, is identical.
+    /// Checks that a replica that applies the log later, or is reloaded from its rows, is identical to the fleet.
     pub(super) fn compare_replicas(&mut self) {
         for (index, entry) in self.replica_backlog.drain(..) {
             self.replica.apply(index, &entry);
@@ -37,14 +38,14 @@ impl World {
             let fleet = &self.replica;
             let rows = fleet.row_keys();
             let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-            self.replica = Fleet::load(rows).expect("the rows can be loaded");
+            self.replica = Fleet::load(rows).expect("the rows should load");
         }
-        if self.replica.digest_now() != self.fleet.digest_now() {
+        if self.replica.compute_digest() != self.fleet.compute_digest() {
             self.record_violation(Violation::ReplicasDiffer);
         }
     }
 
-    /// Checks I4: no node is marked dead while its lease is valid by its own clock.
+    /// Checks that no node is marked dead while its lease is valid by its own clock.
     pub(super) fn check_deaths(&mut self, before: &Fleet) {
         for node_index in 0..self.nodes.len() {
             let (old, new) = (
@@ -61,7 +62,7 @@ impl World {
         }
     }
 
-    /// Checks I6: fleet time neither decreases nor runs faster than the fastest clock.
+    /// Checks that fleet time neither decreases nor runs faster than the fastest clock.
     pub(super) fn check_time(&mut self, before: &Fleet, stamped_at: u64) {
         let (old, new) = (before.meta().time_ms, self.fleet.meta().time_ms);
         let fastest_us = stamped_at * (1_000_000 + self.drift_ppm) / 1_000;
@@ -72,7 +73,7 @@ impl World {
         self.min_time_offset_us = self.min_time_offset_us.min(time_offset_us);
     }
 
-    /// Checks I5: every node is live and every resource has an owner.
+    /// Checks that every node is live and every resource has an owner.
     pub(super) fn check_healed(&mut self) {
         let acting = self
             .nodes

@@ -33,6 +33,7 @@ impl World {
             self.nodes[node].isolated_until = self.random_end_time(1_000, 15_000);
         }
         if self.fault_occurs(5_000) {
+            // The wall clock jumps by up to a minute in either direction.
             let jump_ms = self.rng.within(0, 120_000) as i64 - 60_000;
             self.nodes[node].clocks.jump_wall(jump_ms);
         }
@@ -62,7 +63,7 @@ impl World {
         }
     }
 
-    /// Elects another leader if the current one was unreachable for a while, and sometimes without a reason.
+    /// Elects another leader if the current one was unreachable for a while, and occasionally at random.
     pub(super) fn elect_if_needed(&mut self) {
         let reachable = self.reachable();
         let leader_node = self.leader.as_ref().map(|leader| leader.node);

@@ -6,7 +6,7 @@ use super::*;
 use crate::api::testing::{TestApp, WALL_MS};
 
 /// An agent that exists only in history.
-const GONE: InstanceUid = InstanceUid::from_u128(77);
+const FORGOTTEN_UID: InstanceUid = InstanceUid::from_u128(77);
 
 fn item(seq: u64, kind: EventKind) -> Item {
     Item {
@@ -27,13 +27,13 @@ fn app() -> TestApp {
     let app = TestApp::new();
     let kinds = [EventKind::Health, EventKind::Connected];
     let items = (1..=6).map(|seq| item(seq, kinds[usize::from(seq % 3 == 0)]));
-    app.set_history(GONE, items.collect());
+    app.set_history(FORGOTTEN_UID, items.collect());
     app
 }
 
 impl TestApp {
-    async fn past(&self, query: &str) -> Value {
-        let path = format!("/agents/{GONE}/history?{query}");
+    async fn history_page(&self, query: &str) -> Value {
+        let path = format!("/agents/{FORGOTTEN_UID}/history?{query}");
         self.get(&path).await.ok(200)
     }
 }
@@ -50,7 +50,7 @@ fn sequence_numbers(page: &Value) -> Vec<u64> {
 
 #[tokio::test]
 async fn item_has_time_node_and_body() {
-    let page = app().past("limit=1").await;
+    let page = app().history_page("limit=1").await;
     let expected = json!({
         "at": "2023-11-14T22:13:20.003Z", "node": 1, "seq": 6, "stream": format!("{:032x}", 9), "kind": "connected",
         "body": {"n": 6},
@@ -63,28 +63,37 @@ async fn item_has_time_node_and_body() {
 #[tokio::test]
 async fn pagination_returns_all_items() {
     let app = app();
-    let mut seen = Vec::new();
+    let mut pages = Vec::new();
     let mut query = "limit=4".to_owned();
     loop {
-        let page = app.past(&query).await;
-        seen.push(sequence_numbers(&page));
+        let page = app.history_page(&query).await;
+        pages.push(sequence_numbers(&page));
         let Some(next) = page["continue"].as_str() else {
             break;
         };
         query = format!("limit=4&continue={next}");
     }
-    assert_eq!(seen, [vec![6, 5, 4, 3], vec![2, 1]]);
+    assert_eq!(pages, [vec![6, 5, 4, 3], vec![2, 1]]);
 }
 
 #[tokio::test]
 async fn items_are_filtered_by_time_and_kind() {
     let app = app();
     let since = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
-    assert_eq!(sequence_numbers(&app.past(since).await), [5, 4, 3, 2]);
+    assert_eq!(
+        sequence_numbers(&app.history_page(since).await),
+        [5, 4, 3, 2]
+    );
     let health = format!("{since}&kind=health");
-    assert_eq!(sequence_numbers(&app.past(&health).await), [5, 4, 2]);
+    assert_eq!(
+        sequence_numbers(&app.history_page(&health).await),
+        [5, 4, 2]
+    );
     let both = format!("{since}&kind=health,connected");
-    assert_eq!(sequence_numbers(&app.past(&both).await), [5, 4, 3, 2]);
+    assert_eq!(
+        sequence_numbers(&app.history_page(&both).await),
+        [5, 4, 3, 2]
+    );
 }
 
 #[tokio::test]
@@ -101,22 +110,22 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
             "/query/since",
         ),
     ] {
-        let path = format!("/agents/{GONE}/history?{query}");
+        let path = format!("/agents/{FORGOTTEN_UID}/history?{query}");
         let problem = app.get(&path).await.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
     // A token is bound to the agent and the filters.
-    let next = app.past("limit=1").await["continue"]
+    let next = app.history_page("limit=1").await["continue"]
         .as_str()
         .expect("there should be a next page")
         .to_owned();
     for path in [
-        format!("/agents/{GONE}/history?kind=health&continue={next}"),
+        format!("/agents/{FORGOTTEN_UID}/history?kind=health&continue={next}"),
         format!(
             "/agents/{}/history?continue={next}",
             InstanceUid::from_u128(78)
         ),
-        format!("/agents/{GONE}/history?continue=x{next}"),
+        format!("/agents/{FORGOTTEN_UID}/history?continue=x{next}"),
     ] {
         let response = app.get(&path).await;
         response.problem(400, "continue_invalid");
@@ -138,7 +147,7 @@ async fn existing_agent_without_history_has_an_empty_page() {
 #[tokio::test]
 async fn store_errors_are_reported_with_their_reason() {
     let app = app();
-    let path = format!("/agents/{GONE}/history");
+    let path = format!("/agents/{FORGOTTEN_UID}/history");
     app.fail_history(HistoryError::Unavailable("the database is down".to_owned()));
     let response = app.get(&path).await;
     let problem = response.problem(503, "history_unavailable");
@@ -150,7 +159,7 @@ async fn store_errors_are_reported_with_their_reason() {
 
 #[tokio::test]
 async fn filter_without_matches_returns_an_empty_page_for_a_known_agent() {
-    let page = app().past("kind=packages").await;
+    let page = app().history_page("kind=packages").await;
     assert_eq!(page["items"], json!([]));
     let unknown = InstanceUid::from_u128(78);
     let path = format!("/agents/{unknown}/history?kind=packages");

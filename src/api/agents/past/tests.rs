@@ -26,11 +26,11 @@ fn item(seq: u64, node: u64, fence: u64, kind: EventKind, body: &Value) -> Item 
 fn app() -> TestApp {
     use EventKind::{Connected, Description, Disconnected, Health};
     let app = TestApp::new();
-    let described =
+    let description =
         json!({"name": "a", "agent_type": "t", "agent_version": "1", "labels": {"env": "prod"}});
     let items = vec![
         item(1, 1, 1, Connected, &json!({"transport": "websocket"})),
-        item(2, 1, 1, Description, &described),
+        item(2, 1, 1, Description, &description),
         item(3, 1, 1, Health, &json!({"healthy": true})),
         item(5, 2, 2, Connected, &json!({"transport": "http"})),
         // The previous node's clock runs ahead.
@@ -46,9 +46,9 @@ fn app() -> TestApp {
 }
 
 impl TestApp {
-    async fn agents_at(&self, ms: u64, rest: &str) -> Value {
+    async fn agents_at(&self, ms: u64, extra_query: &str) -> Value {
         let at = rfc3339(WALL_MS + ms);
-        let path = format!("/agents?at={at}{rest}");
+        let path = format!("/agents?at={at}{extra_query}");
         self.get(&path).await.ok(200)
     }
 }
@@ -74,9 +74,9 @@ async fn fences_order_events_despite_clock_skew() {
         (&moved["state"], &moved["owner_node"]),
         (&json!("connected"), &json!(2))
     );
-    let gone = app.agents_at(9, "&limit=1").await["items"][0].take();
+    let after_goodbye = app.agents_at(9, "&limit=1").await["items"][0].take();
     assert_eq!(
-        (&gone["state"], &gone["owner_node"]),
+        (&after_goodbye["state"], &after_goodbye["owner_node"]),
         (&json!("disconnected"), &Value::Null)
     );
 }

@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 use crate::api::settings::{Limits, Settings};
 use crate::api::testing::{TestApp, TestRequest, TestResponse, WALL_MS};
 
-fn post(app: &TestApp) -> TestRequest<'_> {
+fn snapshot_request(app: &TestApp) -> TestRequest<'_> {
     let path = "/api/v1/cluster/snapshots";
     app.request(Method::POST, path).role("admin")
 }
 
-async fn take(app: &TestApp) -> Value {
-    post(app).send().await.ok(201)
+async fn take_snapshot(app: &TestApp) -> Value {
+    snapshot_request(app).send().await.ok(201)
 }
 
-async fn get(app: &TestApp, id: &Value) -> TestResponse {
+async fn download(app: &TestApp, id: &Value) -> TestResponse {
     let id = id.as_str().unwrap();
     let path = format!("/api/v1/cluster/snapshots/{id}");
     app.request(Method::GET, &path).role("admin").send().await
 }
 
-fn rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
+fn backup_rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
     assert_eq!(response.status, 200);
     let mut reader = Reader::open(&*response.body).expect("the backup should open");
     let mut rows = Vec::new();
@@ -41,7 +41,7 @@ async fn snapshot_excludes_later_changes() {
     let app = TestApp::new();
     app.version("edge", "a: 1\n").await;
     app.agent(1, &[("env", "prod")]);
-    let taken = post(&app).send().await;
+    let taken = snapshot_request(&app).send().await;
     let snapshot = taken.ok(201);
     assert_eq!(
         taken.header("location"),
@@ -57,32 +57,40 @@ async fn snapshot_excludes_later_changes() {
     );
     app.agent(2, &[]);
     app.version("edge", "a: 2\n").await;
-    let read = get(&app, &snapshot["id"]).await;
-    assert_eq!(read.header("content-type"), "application/octet-stream");
-    let header = Reader::open(&*read.body)
+    let downloaded = download(&app, &snapshot["id"]).await;
+    assert_eq!(
+        downloaded.header("content-type"),
+        "application/octet-stream"
+    );
+    let header = Reader::open(&*downloaded.body)
         .expect("the backup should open")
         .header()
         .clone();
     assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
     assert_eq!((header.node, header.created_ms), (NodeId(1), WALL_MS));
-    let rows = rows(&read);
-    let count = |is: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| is(key)).count();
+    let rows = backup_rows(&downloaded);
+    let count =
+        |predicate: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| predicate(key)).count();
     assert_eq!(count(|key| matches!(key, RowKey::Agent(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyMeta(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyPart(..))), 1);
     // One record for the version and one for the snapshot.
     assert_eq!(count(|key| matches!(key, RowKey::Audit(_))), 2);
     // A retained snapshot can be downloaded repeatedly.
-    assert_eq!(self::rows(&get(&app, &snapshot["id"]).await), rows);
+    assert_eq!(backup_rows(&download(&app, &snapshot["id"]).await), rows);
 }
 
 #[tokio::test]
 async fn snapshots_are_audited_and_idempotent() {
     let app = TestApp::new();
-    let keyed = || post(&app).header("idempotency-key", "nightly").send();
-    let first = keyed().await.ok(201);
-    assert_eq!(keyed().await.ok(201), first);
-    get(&app, &first["id"]).await;
+    let take_with_key = || {
+        snapshot_request(&app)
+            .header("idempotency-key", "nightly")
+            .send()
+    };
+    let first = take_with_key().await.ok(201);
+    assert_eq!(take_with_key().await.ok(201), first);
+    download(&app, &first["id"]).await;
     let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
     let audit = audit.send().await.ok(200);
     let actions: Vec<_> = audit["items"]
@@ -101,15 +109,21 @@ async fn snapshots_are_audited_and_idempotent() {
 #[tokio::test]
 async fn snapshots_are_evicted_and_expire() {
     let app = TestApp::new();
-    let [one, two, three] = [take(&app).await, take(&app).await, take(&app).await];
-    get(&app, &one["id"])
+    // Only two snapshots are retained, so the third evicts the first.
+    let [one, two, three] = [
+        take_snapshot(&app).await,
+        take_snapshot(&app).await,
+        take_snapshot(&app).await,
+    ];
+    download(&app, &one["id"])
         .await
         .problem(404, "snapshot_not_found");
-    assert_eq!(get(&app, &two["id"]).await.status, 200);
+    assert_eq!(download(&app, &two["id"]).await.status, 200);
+    // A snapshot expires after exactly ten minutes.
     app.advance_boot_time(599_999);
-    assert_eq!(get(&app, &three["id"]).await.status, 200);
+    assert_eq!(download(&app, &three["id"]).await.status, 200);
     app.advance_boot_time(1);
-    get(&app, &three["id"])
+    download(&app, &three["id"])
         .await
         .problem(404, "snapshot_not_found");
 }
@@ -123,26 +137,29 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
         },
         ..Settings::default()
     });
-    let snapshot = take(&app).await;
-    let response = get(&app, &snapshot["id"]).await;
+    let snapshot = take_snapshot(&app).await;
+    let response = download(&app, &snapshot["id"]).await;
     response.problem(503, "overloaded");
-    post(&app).json(&json!({})).send().await.ok(201);
-    let response = post(&app).json(&json!({"name": "x"})).send().await;
+    snapshot_request(&app).json(&json!({})).send().await.ok(201);
+    let response = snapshot_request(&app)
+        .json(&json!({"name": "x"}))
+        .send()
+        .await;
     response.problem(422, "validation_failed");
 }
 
-/// A stalled client must not pin a snapshot or a thread.
+/// A stalled client must not occupy a snapshot or a thread forever.
 #[tokio::test]
 async fn stalled_download_is_aborted() {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
-    let piece = || super::BackupChunk::Bytes(bytes::Bytes::new());
+    let chunk = || super::BackupChunk::Bytes(bytes::Bytes::new());
     let stall = Duration::from_millis(10);
-    super::send_chunk(&sender, piece(), stall).expect("the buffer has space");
-    let stalled = super::send_chunk(&sender, piece(), stall).expect_err("the buffer is full");
+    super::send_chunk(&sender, chunk(), stall).expect("the buffer should have space");
+    let stalled = super::send_chunk(&sender, chunk(), stall).expect_err("sending should time out");
     assert!(stalled.to_string().contains("too long"), "{stalled}");
     assert!(receiver.recv().await.is_some());
     drop(receiver);
-    let gone = super::send_chunk(&sender, piece(), stall).expect_err("the reader is closed");
+    let gone = super::send_chunk(&sender, chunk(), stall).expect_err("sending should fail");
     assert!(gone.to_string().contains("gone"), "{gone}");
 }
 
@@ -151,16 +168,16 @@ async fn stalled_download_is_aborted() {
 async fn missing_body_aborts_the_download() {
     let app = TestApp::new();
     app.version("edge", "a: 1\n").await;
-    let snapshot = take(&app).await;
+    let snapshot = take_snapshot(&app).await;
     app.clear_stored_rows();
     let path = format!(
         "/api/v1/cluster/snapshots/{}",
         snapshot["id"].as_str().unwrap()
     );
-    let broken = app
+    let result = app
         .request(Method::GET, &path)
         .role("admin")
         .try_send()
         .await;
-    assert!(broken.is_err());
+    assert!(result.is_err());
 }

@@ -3,13 +3,13 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::post;
+use super::upload_request;
 use crate::api::testing::TestApp;
 
 #[tokio::test]
 async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted() {
     let app = TestApp::new();
-    let problem = post(&app, "edge")
+    let problem = upload_request(&app, "edge")
         .raw("text/yaml", "a: 1\nb: 2\nc: d: e\n")
         .send()
         .await
@@ -18,7 +18,7 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
     assert_eq!(error["pointer"], "/files/0/body");
     assert_eq!(error["line"], 3);
     assert!(error["column"].as_u64().unwrap() >= 1);
-    let problem = post(&app, "edge")
+    let problem = upload_request(&app, "edge")
         .raw("text/yaml", &b"a: 1\nb: \xff"[..])
         .send()
         .await
@@ -30,12 +30,16 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
         ),
         (&2.into(), &4.into())
     );
-    let other =
+    let plain_text =
         json!({"files": [{"name": "x", "content_type": "text/plain", "body": "b: [\nc: }"}]});
-    post(&app, "edge").json(&other).send().await.ok(201);
-    let tabs = "a:\n  b: 1\n\n---\nc: ${env:X:-y}\nd: !!binary aGk=\n? {x: 1}\n: 2\n";
-    post(&app, "edge")
-        .raw("application/yaml", tabs)
+    upload_request(&app, "edge")
+        .json(&plain_text)
+        .send()
+        .await
+        .ok(201);
+    let unusual_yaml = "a:\n  b: 1\n\n---\nc: ${env:X:-y}\nd: !!binary aGk=\n? {x: 1}\n: 2\n";
+    upload_request(&app, "edge")
+        .raw("application/yaml", unusual_yaml)
         .send()
         .await
         .ok(201);
@@ -76,7 +80,7 @@ async fn empty_files_require_allow_empty() {
         forms.push(json!([file("", "application/json", body)]));
     }
     for files in &forms {
-        let upload = |form: Value| post(&app, "stop").json(&form).send();
+        let upload = |form: Value| upload_request(&app, "stop").json(&form).send();
         let problem = upload(json!({ "files": files })).await;
         let problem = problem.problem(422, "empty_configuration");
         let detail = problem["detail"].as_str().unwrap();
@@ -107,9 +111,13 @@ async fn empty_files_require_allow_empty() {
 }
 
 #[tokio::test]
-async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
+async fn file_name_determines_the_content_type_and_the_syntax_check() {
     let app = TestApp::new();
-    let upload = |files: Value| post(&app, "sdk").json(&json!({ "files": files })).send();
+    let upload = |files: Value| {
+        upload_request(&app, "sdk")
+            .json(&json!({ "files": files }))
+            .send()
+    };
     let response = upload(json!([
         {"name": "a.json", "body": "{\"a\": [1]}"},
         {"name": "b.yml", "body": "b: 1"},
@@ -159,7 +167,7 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
 async fn findings_do_not_prevent_an_upload() {
     let app = TestApp::new();
     let text = "receivers: {otlp: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [dbug]}\n";
-    let response = post(&app, "edge")
+    let response = upload_request(&app, "edge")
         .raw("text/yaml", text)
         .send()
         .await
@@ -170,13 +178,13 @@ async fn findings_do_not_prevent_an_upload() {
         (&json!("undefined_component"), &json!(5))
     );
     let text = text.replace("dbug", "debug");
-    let response = post(&app, "edge")
+    let response = upload_request(&app, "edge")
         .raw("text/yaml", text.clone())
         .send()
         .await
         .ok(201);
     assert_eq!(response["findings"], json!([]));
-    let response = post(&app, "edge")
+    let response = upload_request(&app, "edge")
         .raw("text/yaml", format!("{text}---\na: 1\n"))
         .send()
         .await;

@@ -3,10 +3,10 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::post;
+use super::upload_request;
 use crate::api::testing::TestApp;
 
-async fn put(app: &TestApp, group: &str, body: Value) {
+async fn put_group(app: &TestApp, group: &str, body: Value) {
     let put = app.write(Method::PUT, &format!("/groups/{group}"));
     assert!(put.json(&body).send().await.status.is_success());
 }
@@ -19,15 +19,15 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
     }
     for (name, comment) in [("edge", "first"), ("edge", "more"), ("gateway", "")] {
         let body = format!("a: {comment}1\n");
-        let request =
-            post(&app, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
+        let request = upload_request(&app, name)
+            .json(&json!({"comment": comment, "files": [{"body": body}]}));
         request.send().await.ok(201);
     }
     let configuration = json!({"name": "edge", "version": 1});
     let prod = json!({"selector": "env=prod", "configuration": configuration});
-    put(&app, "prod", prod).await;
+    put_group(&app, "prod", prod).await;
     let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    put(&app, "lab", lab).await;
+    put_group(&app, "lab", lab).await;
     let list = app.get("/configurations").await.ok(200);
     let used_by = json!([
         {"group": "lab", "version": 2, "agents": 0},
@@ -54,10 +54,10 @@ async fn a_configuration_is_deleted_when_no_group_uses_it() {
         delete.send().await
     };
     let group = json!({"selector": "*", "configuration": {"name": "edge"}});
-    put(&app, "all", group).await;
+    put_group(&app, "all", group).await;
     let refused = delete().await.problem(409, "configuration_in_use");
     assert!(refused["detail"].as_str().unwrap().contains("group all"));
-    put(&app, "all", json!({"configuration": null})).await;
+    put_group(&app, "all", json!({"configuration": null})).await;
     assert_eq!(delete().await.status, 204);
     delete().await.problem(404, "configuration_not_found");
     let missing = app.get("/configurations/edge").await;

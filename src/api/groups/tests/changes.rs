@@ -30,7 +30,8 @@ async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
     (app, agents, hashes)
 }
 
-fn step(app: &TestApp, to: RolloutMove) {
+/// Applies one step to the rollout of the group `prod`, as the rollout task would.
+fn advance_rollout(app: &TestApp, to: RolloutMove) {
     let group = "prod".into();
     let seen = {
         use crate::api::backend::Backend;
@@ -39,12 +40,14 @@ fn step(app: &TestApp, to: RolloutMove) {
     app.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));
 }
 
+/// The rollout step that offers the new version to all six agents.
 const FULL_BATCH: RolloutMove = RolloutMove::Window {
     threshold: u64::MAX,
     size: 6,
 };
 
-async fn why(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
+/// Returns the `why` field of the agent's configuration state, and the whole state.
+async fn config_reason(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     (agent["config"]["why"].clone(), agent["config"].clone())
 }
@@ -75,7 +78,7 @@ async fn new_group_defaults_to_slow_start() {
         (&group["matched"], &group["affected"]),
         (&json!(3), &json!(3))
     );
-    let (why, config) = why(&app, InstanceUid::from_u128(1)).await;
+    let (why, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
     assert_eq!(
         (why, &config["desired_hash"]),
         (json!("waiting"), &Value::Null)
@@ -83,8 +86,8 @@ async fn new_group_defaults_to_slow_start() {
     put(&app, "g", json!({"selector": "*", "pace": "brisk"}))
         .await
         .problem(422, "validation_failed");
-    let kept = put(&app, "g", json!({"priority": 1})).await.ok(200);
-    assert_eq!(kept["pace"], "slow-start");
+    let updated = put(&app, "g", json!({"priority": 1})).await.ok(200);
+    assert_eq!(updated["pace"], "slow-start");
     let body = json!({"selector": "a=b", "pace": "all-at-once"});
     let group = put(&app, "h", body).await.ok(201);
     assert_eq!(group["pace"], "all-at-once");
@@ -102,21 +105,21 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&group["affected"], &group["window"]),
         (&json!(6), &Value::Null)
     );
-    let (before, config) = why(&app, agents[0]).await;
+    let (before, config) = config_reason(&app, agents[0]).await;
     assert_eq!(before, "waiting");
     assert_eq!(
         (&config["desired_hash"], &config["drifted"]),
         (&json!(hashes[0]), &json!(false))
     );
-    step(&app, FULL_BATCH);
-    assert_eq!(why(&app, agents[0]).await.0, "applying");
+    advance_rollout(&app, FULL_BATCH);
+    assert_eq!(config_reason(&app, agents[0]).await.0, "applying");
     app.report_config(
         agents[0],
         &hashes[1],
         ConfigStatus::Failed,
         "password=hunter2 refused",
     );
-    let (failed, config) = why(&app, agents[0]).await;
+    let (failed, config) = config_reason(&app, agents[0]).await;
     assert_eq!(failed, "failed");
     let hint = config["hint"].as_str().unwrap();
     assert!(
@@ -138,7 +141,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&json!(3), &json!(3))
     );
     assert_eq!(group["affected"], 3, "the failed agents must revert");
-    let (quarantined, config) = why(&app, agents[5]).await;
+    let (quarantined, config) = config_reason(&app, agents[5]).await;
     assert_eq!(quarantined, "quarantined");
     assert!(
         config["hint"]
@@ -151,7 +154,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&lifted["quarantined"], &lifted["next"]["version"]),
         (&Value::Null, &json!(2))
     );
-    assert_eq!(why(&app, agents[5]).await.0, "waiting");
+    assert_eq!(config_reason(&app, agents[5]).await.0, "waiting");
     app.write(Method::POST, "/groups/prod/quarantine/lift")
         .send()
         .await
@@ -161,19 +164,19 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
 #[tokio::test]
 async fn revert_works_once_and_supports_dry_run() {
     let (app, agents, hashes) = app_with_rollout().await;
-    step(&app, FULL_BATCH);
+    advance_rollout(&app, FULL_BATCH);
     for uid in &agents {
         app.report_config(*uid, &hashes[1], ConfigStatus::Applied, "");
     }
-    step(&app, RolloutMove::Settle);
+    advance_rollout(&app, RolloutMove::Settle);
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(
         (&group["settled"]["version"], &group["previous"]["version"]),
         (&json!(2), &json!(1))
     );
-    let dry = post_action(&app, "revert?dry_run=true").await;
+    let dry_run = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(
-        (&dry["dry_run"], &dry["would_change"]["count"]),
+        (&dry_run["dry_run"], &dry_run["would_change"]["count"]),
         (&json!(true), &json!(6))
     );
     app.write(Method::POST, "/groups/prod/revert?max_affected=5")
@@ -198,11 +201,11 @@ async fn revert_works_once_and_supports_dry_run() {
 #[tokio::test]
 async fn a_revert_counts_agents_that_the_change_has_reached() {
     let (app, agents, hashes) = app_with_rollout().await;
-    step(&app, FULL_BATCH);
+    advance_rollout(&app, FULL_BATCH);
     app.report_config(agents[0], &hashes[1], ConfigStatus::Applied, "");
-    let dry = post_action(&app, "revert?dry_run=true").await;
+    let dry_run = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(
-        dry["would_change"],
+        dry_run["would_change"],
         json!({"count": 1, "agents": [agents[0]], "disconnected": 0})
     );
 }
@@ -212,14 +215,14 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
     let (app, _, _) = app_with_rollout().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
     put(&app, "rest", body).await.ok(201);
-    step(&app, FULL_BATCH);
+    advance_rollout(&app, FULL_BATCH);
     let delete = |query: &str| {
         app.write(Method::DELETE, &format!("/groups/prod?{query}"))
             .send()
     };
-    let dry = delete("dry_run=true").await.ok(200);
+    let dry_run = delete("dry_run=true").await.ok(200);
     assert_eq!(
-        dry["would_change"]["count"], 0,
+        dry_run["would_change"]["count"], 0,
         "both groups have the same target"
     );
     post_action(&app, "revert").await;
@@ -263,12 +266,12 @@ async fn preview_paginates_members_and_affected_agents() {
     app.get(&format!("/groups/prod/preview?selector=*&continue={token}"))
         .await
         .problem(400, "continue_invalid");
-    let back = app
+    let to_version_1 = app
         .get("/groups/prod/preview?configuration=edge@1")
         .await
         .ok(200);
     assert_eq!(
-        (&back["matched"], &back["would_change"]),
+        (&to_version_1["matched"], &to_version_1["would_change"]),
         (&json!(6), &json!(0))
     );
     let wider = app.get("/groups/prod/preview?selector=*").await.ok(200);

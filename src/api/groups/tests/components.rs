@@ -63,16 +63,16 @@ async fn check_reports_pipelines_and_missing_components() {
             "exporters": ["kafka/a"]});
         assert_eq!(checked["pipelines"], json!([logs]));
     }
-    let plain = check(&app, "", json!({ "files": files })).await.ok(200);
-    assert_eq!(plain["missing_components"], json!([]));
+    let without_scope = check(&app, "", json!({ "files": files })).await.ok(200);
+    assert_eq!(without_scope["missing_components"], json!([]));
     let broken = check(
         &app,
         "",
         json!({"files": [{"name": "a.yaml", "body": "a: ["}]}),
     )
     .await;
-    let found = &broken.ok(200)["findings"][0];
-    let fields = ["severity", "rule", "file"].map(|key| found[key].clone());
+    let finding = &broken.ok(200)["findings"][0];
+    let fields = ["severity", "rule", "file"].map(|key| finding[key].clone());
     assert_eq!(fields, ["error", "invalid_yaml", "a.yaml"]);
     let unknown = check(&app, "?group=none", json!({ "files": files })).await;
     unknown.problem(404, "group_not_found");

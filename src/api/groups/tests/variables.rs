@@ -16,7 +16,7 @@ fn variables_for(site: &str) -> Value {
     json!({"variables": {"site": site, "word": "hunter22"}})
 }
 
-/// Creates the group `prod`, which has settled the template for Oslo.
+/// Creates the group `prod`, which is assigned `TEMPLATE` with the variable `site` set to `oslo`.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
     app.apply(Proposal::SetFeatureLevel {
@@ -117,9 +117,9 @@ async fn missing_and_invalid_variables_change_nothing() {
 
     let check = app.write(Method::POST, "/configurations/check?group=prod");
     let check = check.raw("text/yaml", "a: ${ampora:site}\nb: ${ampora:zone}");
-    let found = &check.send().await.ok(200)["findings"][0];
-    assert_eq!(found["rule"], "undefined_variable");
-    assert_eq!([&found["line"], &found["column"]], [2, 4]);
+    let finding = &check.send().await.ok(200)["findings"][0];
+    assert_eq!(finding["rule"], "undefined_variable");
+    assert_eq!([&finding["line"], &finding["column"]], [2, 4]);
 }
 
 #[tokio::test]
@@ -131,10 +131,11 @@ async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
         "prod",
         json!({"configuration": {"name": "edge"}}),
     ));
-    // The request almost always stops while another thread checks the files. Either order is correct.
-    let early = assigning.as_mut().now_or_never();
+    // Poll the request once. It is almost always still pending, because another thread checks the files. The test also
+    // accepts a request that has finished before the third version is created.
+    let early_response = assigning.as_mut().now_or_never();
     app.version("edge", "third: ${ampora:site}").await;
-    let group = match early {
+    let group = match early_response {
         Some(response) => response.ok(200),
         None => assigning.await.ok(200),
     };

@@ -8,9 +8,9 @@ use super::*;
 use crate::api::backend::Backend;
 
 /// Creates the group `prod`, and returns a request that replaces its first rollout.
-async fn prepared() -> (TestApp, Value) {
+async fn app_and_request() -> (TestApp, Value) {
     let (app, _) = app().await;
-    let first = put(&app, 1, "all-at-once").await;
+    let first = assign_version(&app, 1, "all-at-once").await;
     let body = json!({
         "group": "prod",
         "configuration": {"name": "edge"},
@@ -28,8 +28,8 @@ async fn start(app: &TestApp, query: &str, body: &Value) -> TestResponse {
 }
 
 #[tokio::test]
-async fn a_mistake_in_a_plan_is_refused_with_its_place() {
-    let (app, valid_body) = prepared().await;
+async fn an_invalid_plan_is_refused_with_a_pointer_to_the_error() {
+    let (app, valid_body) = app_and_request().await;
     let window = |days: &[&str], to, zone| json!({"days": days, "from": "22:00", "to": to, "time_zone": zone});
     for (pointer, value) in [
         ("/stages", json!([])),
@@ -61,7 +61,7 @@ async fn a_mistake_in_a_plan_is_refused_with_its_place() {
 
 #[tokio::test]
 async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
-    let (app, mut body) = prepared().await;
+    let (app, mut body) = app_and_request().await;
     for number in 4..=18 {
         app.agent(number, &[("env", "prod")]);
     }
@@ -70,6 +70,8 @@ async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
     app.release(disconnected, ReleaseReason::Lost);
     body["stages"] =
         json!([{"selector": "canary"}, {"percent": 10}, {"percent": 26}, {"percent": 100}]);
+    // The group has 20 members. The canary stage covers 2, of which 1 is connected; that is already 10 %. 26 % rounds
+    // up to 6 members, which adds 4, and the last stage adds the other 14.
     let preview = start(&app, "?dry_run=true", &body).await.ok(200);
     assert_eq!(
         [0, 1, 2, 3].map(|index| preview["stages"][index]["agents"].clone()),
@@ -81,7 +83,7 @@ async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
 
 #[tokio::test]
 async fn a_scheduled_rollout_blocks_others_until_it_is_cancelled() {
-    let (app, mut body) = prepared().await;
+    let (app, mut body) = app_and_request().await;
     body["window"] =
         json!({"days": ["sat"], "from": "22:00", "to": "04:00", "time_zone": "Asia/Tokyo"});
     let response = start(&app, "", &body).await;
@@ -102,7 +104,7 @@ async fn a_scheduled_rollout_blocks_others_until_it_is_cancelled() {
         format!("rollout {id}, started by operator, is still open")
     );
     assert_eq!(
-        command(&app, id, "cancel").await.ok(200)["state"],
+        send_command(&app, id, "cancel").await.ok(200)["state"],
         "cancelled"
     );
     assert_eq!(app.get("/groups/prod").await.ok(200)["next"], Value::Null);
@@ -112,7 +114,7 @@ async fn a_scheduled_rollout_blocks_others_until_it_is_cancelled() {
 
 #[tokio::test]
 async fn a_version_is_rendered_and_checked_like_any_assignment() {
-    let (app, mut body) = prepared().await;
+    let (app, mut body) = app_and_request().await;
     let components = Some(app.store_json(json!({"exporters": {"components": {"debug": {}}}})));
     app.report(
         InstanceUid::from_u128(1),
@@ -147,8 +149,8 @@ async fn a_version_is_rendered_and_checked_like_any_assignment() {
 }
 
 #[tokio::test]
-async fn an_opened_stage_and_a_gate_that_pauses_are_listed_as_activity() {
-    let (app, mut body) = prepared().await;
+async fn opening_a_stage_and_pausing_at_a_gate_are_listed_as_activity() {
+    let (app, mut body) = app_and_request().await;
     body["on_gate"] = json!("pause");
     let rollout = start(&app, "", &body).await.ok(201);
     app.apply(Proposal::MoveRollout(MoveRollout {

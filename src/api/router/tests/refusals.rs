@@ -1,4 +1,4 @@
-//! Tests of requests that the middleware rejects or isolates.
+//! Tests of requests that the middleware rejects, and of stalled requests, which must not block others.
 
 use std::convert::Infallible;
 
@@ -47,14 +47,14 @@ async fn stalled_bodies_do_not_block_other_requests() {
         },
         ..Settings::default()
     });
-    let never =
+    let endless_body =
         axum::body::Body::from_stream(futures_util::stream::pending::<Result<Bytes, Infallible>>());
-    let stuck = app
+    let stalled = app
         .write(Method::POST, "/configurations/edge/versions")
-        .raw("text/yaml", never)
+        .raw("text/yaml", endless_body)
         .send();
-    let mut stuck = std::pin::pin!(stuck);
-    assert!(futures_util::poll!(&mut stuck).is_pending());
+    let mut stalled = std::pin::pin!(stalled);
+    assert!(futures_util::poll!(&mut stalled).is_pending());
     assert_eq!(app.get("/cluster").await.status, 200);
 }
 
@@ -73,6 +73,7 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
         let line = format!("ampora_admin_refused_total{{reason=\"{reason}\"}} 1\n");
         assert!(metrics.contains(&line), "{metrics}");
     }
+    // Together with the three refusals above, this makes 22.
     for _ in 0..19 {
         request().role("viewer").send().await;
     }

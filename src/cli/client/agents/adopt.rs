@@ -10,7 +10,7 @@ use crate::cli::client::configs::files_text;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::{AgentName, agent_name};
-use crate::cli::client::output::{Renderers, note};
+use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{cell, escape, escape_lines, items, version};
 
 /// Arguments of `agents adopt`.
@@ -89,16 +89,16 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
 fn print_notes(draft: &Value) {
     for (field, prefix) in [("gaps", "missing"), ("warnings", "warning")] {
         for text in items(draft, field) {
-            note(&format!("{prefix}: {}", cell(text, "")));
+            print_note(&format!("{prefix}: {}", cell(text, "")));
         }
     }
     if let Some(secrets) = draft["secrets"]
         .as_object()
         .filter(|secrets| !secrets.is_empty())
     {
-        note("set these variables for the collectors before you assign it:");
+        print_note("set these variables for the collectors before you assign it:");
         for (variable, setting) in secrets {
-            note(&format!("  {} for {}", escape(variable), cell(setting, "")));
+            print_note(&format!("  {} for {}", escape(variable), cell(setting, "")));
         }
     }
 }

@@ -58,12 +58,17 @@ fn append_health(
     options: &RenderOptions,
     text: &mut String,
 ) {
-    let verdict = match health.get("healthy").and_then(Value::as_bool) {
+    let health_text = match health.get("healthy").and_then(Value::as_bool) {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
         None => "-",
     };
-    text.push_str(&format!("{:1$}{2} {verdict}", "", depth * 2, escape(name)));
+    text.push_str(&format!(
+        "{:1$}{2} {health_text}",
+        "",
+        depth * 2,
+        escape(name)
+    ));
     if let Some(status) = text_at(health, "/status") {
         text.push_str(&format!(", {status}"));
     }
@@ -122,7 +127,7 @@ mod tests {
     };
 
     #[test]
-    fn health_is_a_tree_with_its_errors() {
+    fn health_is_rendered_as_a_tree_with_errors() {
         let response = json!({
             "healthy": true, "status": "StatusOK", "last_error": "", "status_time": "1970-01-01T00:00:50.000Z",
             "components": {"pipeline:traces": {"healthy": false, "status": "", "last_error": "refused\nby peer\n", "components": {
@@ -140,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn components_are_a_tree_of_names() {
+    fn components_are_rendered_as_a_tree() {
         let response = json!({"hash": "h", "components": {
             "receivers": {"components": {"otlp": {"metadata": {"version": "1"}}, "nop": {}}},
         }});

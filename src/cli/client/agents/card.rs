@@ -15,10 +15,10 @@ pub(super) const VIEW: Renderers = Renderers {
     names: |agent| vec![cell(agent, "/instance_uid")],
 };
 
-type Lines = Vec<(&'static str, String)>;
+type CardLines = Vec<(&'static str, String)>;
 
 fn text(agent: &Value, options: &RenderOptions) -> String {
-    let mut lines: Lines = vec![
+    let mut lines: CardLines = vec![
         ("uid", cell(agent, "/instance_uid")),
         ("name", cell(agent, "/name")),
         (
@@ -61,7 +61,7 @@ fn state(agent: &Value, options: &RenderOptions) -> String {
     text
 }
 
-fn health(agent: &Value, options: &RenderOptions) -> Lines {
+fn health(agent: &Value, options: &RenderOptions) -> CardLines {
     if agent.get("health").is_none_or(Value::is_null) {
         return vec![("health", "not reported".to_owned())];
     }
@@ -77,7 +77,7 @@ fn health(agent: &Value, options: &RenderOptions) -> Lines {
     lines
 }
 
-fn config(agent: &Value, options: &RenderOptions) -> Lines {
+fn config(agent: &Value, options: &RenderOptions) -> CardLines {
     let desired = match version(agent, "/config/desired").as_str() {
         "-" => "nothing is assigned".to_owned(),
         version => format!(
@@ -116,7 +116,7 @@ fn hash(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
     }
 }
 
-fn packages(agent: &Value) -> Lines {
+fn packages(agent: &Value) -> CardLines {
     if agent.get("packages").is_none_or(Value::is_null) {
         return Vec::new();
     }

@@ -9,7 +9,7 @@ use crate::cli::client::http::Call;
 use crate::cli::client::naming::{AgentName, agent_name};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
-use crate::cli::client::{CommandContext, note};
+use crate::cli::client::{CommandContext, print_note};
 
 /// Arguments of `agents history`.
 #[derive(Debug, Args)]
@@ -46,15 +46,15 @@ pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(
         .await?;
     context.show_list(&response, VIEW)?;
     if response["complete"] == false {
-        note("the result may be incomplete: a node or Postgres did not respond");
+        print_note("the result may be incomplete: a node or Postgres did not respond");
     }
     Ok(())
 }
 
 fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["AT", "KIND", "WHAT"];
+    let mut headers = vec!["AT", "KIND", "WHAT"];
     if options.is_wide {
-        head = vec!["AT", "NODE", "SEQ", "KIND", "BODY"];
+        headers = vec!["AT", "NODE", "SEQ", "KIND", "BODY"];
     }
     let rows = items(response, "items").iter().map(|item| {
         if options.is_wide {
@@ -68,7 +68,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         vec![cell(item, "/at"), cell(item, "/kind"), summarize(item)]
     });
     table(
-        &head,
+        &headers,
         rows.collect(),
         "no events: nothing happened in this period, or the events have expired \
          (`history.retention_days`)",

@@ -18,7 +18,7 @@ pub(super) const VIEW: Renderers = Renderers {
 };
 
 fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
+    let mut headers = vec![
         "UID",
         "NAME",
         "TYPE",
@@ -30,7 +30,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         "LAST SEEN",
     ];
     if options.is_wide {
-        head.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
+        headers.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
     }
     let rows = items(response, "items").iter().map(|agent| {
         let mut row = vec![
@@ -59,7 +59,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         Some(hint) => format!("no agents\nhint: {hint}"),
         None => "no agents".to_owned(),
     };
-    list_table(response, &head, rows.collect(), &empty)
+    list_table(response, &headers, rows.collect(), &empty)
 }
 
 /// Formats the health that the agent reports.
@@ -86,7 +86,8 @@ pub(super) fn config(agent: &Value) -> String {
     }
 }
 
-/// Formats when the agent was last seen. `~` marks a time that did not come from the agent's owner.
+/// Formats when the agent was last seen. `~` marks a time that is approximate, because it did not come from the node
+/// that serves the agent.
 pub(super) fn last_seen(agent: &Value, options: &RenderOptions) -> String {
     let seen = age(agent, "/last_seen", options.now_ms);
     let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);

@@ -18,8 +18,8 @@ pub struct LabelArgs {
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: AgentName,
     /// `KEY=VALUE` sets a label, `KEY-` removes it; others stay
-    #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = change)]
-    changes: Vec<Change>,
+    #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = parse_change)]
+    changes: Vec<LabelChange>,
     /// Only show whether the agent would get a different configuration
     #[arg(long)]
     dry_run: bool,
@@ -38,21 +38,21 @@ pub struct ForgetArgs {
 
 /// A change to one label.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Change {
+enum LabelChange {
     Set(String, String),
     Remove(String),
 }
 
 /// Parses `KEY=VALUE` or `KEY-`. The node validates keys and values.
-fn change(text: &str) -> Result<Change, String> {
+fn parse_change(text: &str) -> Result<LabelChange, String> {
     if let Some((key, value)) = text.split_once('=').filter(|(key, _)| !key.is_empty()) {
-        return Ok(Change::Set(key.to_owned(), value.to_owned()));
+        return Ok(LabelChange::Set(key.to_owned(), value.to_owned()));
     }
     match text
         .strip_suffix('-')
         .filter(|key| !key.is_empty() && !key.contains('='))
     {
-        Some(key) => Ok(Change::Remove(key.to_owned())),
+        Some(key) => Ok(LabelChange::Remove(key.to_owned())),
         None => Err("expected KEY=VALUE, or KEY- to remove a label".to_owned()),
     }
 }
@@ -80,16 +80,19 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
     context.show(&response.body, LABELLED)
 }
 
-fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, ClientError> {
+fn apply_changes(
+    agent: &Value,
+    changes: Vec<LabelChange>,
+) -> Result<Map<String, Value>, ClientError> {
     let current = agent.get("server_labels").and_then(Value::as_object);
     let mut labels = current.cloned().unwrap_or_default();
     for change in changes {
-        let (key, wanted) = match &change {
-            Change::Set(key, value) => (key, Some(value.as_str())),
-            Change::Remove(key) => (key, None),
+        let (key, new_value) = match &change {
+            LabelChange::Set(key, value) => (key, Some(value.as_str())),
+            LabelChange::Remove(key) => (key, None),
         };
         let token_value = token_label(agent, key);
-        if token_value.is_some() && token_value != wanted {
+        if token_value.is_some() && token_value != new_value {
             return Err(ClientError::Usage(format!(
                 "the label {} comes from the enrollment token of the agent and cannot be changed\n\
                  hint: give the agent another token, and revoke this one",
@@ -97,8 +100,8 @@ fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Valu
             )));
         }
         match change {
-            Change::Set(key, value) => drop(labels.insert(key, Value::String(value))),
-            Change::Remove(key) => drop(labels.remove(&key)),
+            LabelChange::Set(key, value) => drop(labels.insert(key, Value::String(value))),
+            LabelChange::Remove(key) => drop(labels.remove(&key)),
         }
     }
     Ok(labels)
@@ -154,14 +157,17 @@ mod tests {
 
     #[test]
     fn label_changes_are_parsed() {
-        let set = |key: &str, value: &str| Ok(Change::Set(key.to_owned(), value.to_owned()));
-        assert_eq!(change("team=core"), set("team", "core"));
-        assert_eq!(change("team="), set("team", ""));
-        assert_eq!(change("a=b=c-"), set("a", "b=c-"));
-        assert_eq!(change("a-="), set("a-", ""));
-        assert_eq!(change("zone-"), Ok(Change::Remove("zone".to_owned())));
-        for bad in ["", "-", "=", "=v", "team", "=v-"] {
-            assert!(change(bad).is_err(), "{bad}");
+        let set = |key: &str, value: &str| Ok(LabelChange::Set(key.to_owned(), value.to_owned()));
+        assert_eq!(parse_change("team=core"), set("team", "core"));
+        assert_eq!(parse_change("team="), set("team", ""));
+        assert_eq!(parse_change("a=b=c-"), set("a", "b=c-"));
+        assert_eq!(parse_change("a-="), set("a-", ""));
+        assert_eq!(
+            parse_change("zone-"),
+            Ok(LabelChange::Remove("zone".to_owned()))
+        );
+        for invalid in ["", "-", "=", "=v", "team", "=v-"] {
+            assert!(parse_change(invalid).is_err(), "{invalid}");
         }
     }
 
@@ -169,9 +175,9 @@ mod tests {
     fn other_labels_are_kept() {
         let agent = json!({"server_labels": {"a": "1", "b": "2", "c": "3"}});
         let changes = vec![
-            Change::Set("a".to_owned(), "9".to_owned()),
-            Change::Remove("b".to_owned()),
-            Change::Remove("x".to_owned()),
+            LabelChange::Set("a".to_owned(), "9".to_owned()),
+            LabelChange::Remove("b".to_owned()),
+            LabelChange::Remove("x".to_owned()),
         ];
         assert_eq!(
             apply_changes(&agent, changes).map(Value::Object).unwrap(),
@@ -180,11 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_the_token_cannot_be_changed() {
+    fn labels_from_the_enrollment_token_cannot_be_changed() {
         let agent = json!({"server_labels": {"a": "1", "b": "2"}, "token_labels": {"a": "1"}});
-        let set = |value: &str| Change::Set("a".to_owned(), value.to_owned());
-        assert!(apply_changes(&agent, vec![set("1"), Change::Remove("b".to_owned())]).is_ok());
-        for change in [set("2"), Change::Remove("a".to_owned())] {
+        let set = |value: &str| LabelChange::Set("a".to_owned(), value.to_owned());
+        assert!(apply_changes(&agent, vec![set("1"), LabelChange::Remove("b".to_owned())]).is_ok());
+        for change in [set("2"), LabelChange::Remove("a".to_owned())] {
             let refused = apply_changes(&agent, vec![change]).unwrap_err().to_string();
             assert!(refused.contains("label a comes from"), "{refused}");
         }

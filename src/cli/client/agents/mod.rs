@@ -258,7 +258,7 @@ async fn list(
         Ok(list)
     };
     let events = watch::agent_events().with("filter", filter.expression.as_ref());
-    watch::show_on(context, watch, events, list::VIEW, fetch).await
+    watch::show_on_events(context, watch, events, list::VIEW, fetch).await
 }
 
 /// Returns a hint that explains an empty list.
@@ -320,5 +320,5 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     };
     let fetch = async || context.client.get(Call::get(&path)).await;
     let events = watch::agent_events().with("uids", Some(&uid));
-    watch::show_on(context, args.watch, events, view, fetch).await
+    watch::show_on_events(context, args.watch, events, view, fetch).await
 }

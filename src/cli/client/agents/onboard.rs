@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{Renderers, note};
+use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{RenderOptions, cell, escape_lines, items, text_at};
 use crate::cli::client::{CommandContext, enrollment};
 
 /// The longest lifetime of an enrollment token that operators may create.
-const TOKEN_SECONDS: u64 = 86_400;
+const TTL_SECONDS: u64 = 86_400;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -42,7 +42,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
     let mut response = context.client.get(call).await?;
     if response["needs_token"] == true {
-        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_SECONDS, "labels": labels});
+        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TTL_SECONDS, "labels": labels});
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
         let token = text_at(&context.client.call(call).await?.body, "/token");
         let token = token.ok_or_else(|| {
@@ -55,19 +55,19 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
                     .map(|text| text.replace("{{token}}", &token))
             );
         }
-        note("Created an enrollment token. New agents can use it for 24 hours.");
+        print_note("Created an enrollment token. New agents can use it for 24 hours.");
     }
     context.show(&response, INSTRUCTIONS)?;
     if args.no_wait {
         return Ok(());
     }
-    note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
+    print_note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
     let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
     loop {
         let recent = context.client.get(call.clone()).await?;
         let is_new = |agent: &&Value| agent["first_seen"].as_str() >= response["at"].as_str();
         if let Some(agent) = items(&recent, "items").iter().find(is_new) {
-            note(&format!(
+            print_note(&format!(
                 "{} connected as {}.",
                 cell(agent, "/name"),
                 cell(agent, "/instance_uid")

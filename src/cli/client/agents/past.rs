@@ -6,7 +6,7 @@ use crate::cli::CliError;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, items, short_hash, table};
-use crate::cli::client::{CommandContext, note};
+use crate::cli::client::{CommandContext, print_note};
 
 const VIEW: Renderers = Renderers {
     text,
@@ -25,13 +25,15 @@ pub(super) async fn run(
     let response = context.client.pages(call, "items", limit).await?;
     context.show_list(&response, VIEW)?;
     if response["complete"] == false {
-        note("the result may be incomplete: it comes from a replica whose primary is unavailable");
+        print_note(
+            "the result may be incomplete: it comes from a replica whose primary is unavailable",
+        );
     }
     Ok(())
 }
 
 fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
+    let mut headers = vec![
         "UID",
         "NAME",
         "TYPE",
@@ -42,7 +44,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         "LAST CHANGE",
     ];
     if options.is_wide {
-        head.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
+        headers.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
     }
     let rows = items(response, "items").iter().map(|agent| {
         let mut row: Vec<String> = [
@@ -66,5 +68,9 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    table(&head, rows.collect(), "no agents were known at that time")
+    table(
+        &headers,
+        rows.collect(),
+        "no agents were known at that time",
+    )
 }

@@ -11,7 +11,7 @@ const HASH_CHARS: usize = 12;
 
 /// Summarizes the difference between the states before and after a change.
 pub(super) fn summarize(record: &Value) -> String {
-    // A quarantine records its reason next to the group.
+    // The record of a quarantine has the group and the reason side by side in its `after` state.
     if let Some(version) = record.pointer("/after/group/assignment")
         && let Some((_, version)) = format_field("assignment", version)
         && let Some(reason) = text_at(record, "/after/reason")
@@ -35,9 +35,9 @@ pub(super) fn summarize(record: &Value) -> String {
         (None, Some(_)) => join_fields(&after),
         (Some(_), None) => match join_fields(&before).as_str() {
             "" => String::new(),
-            was => format!("was {was}"),
+            old_fields => format!("was {old_fields}"),
         },
-        (Some(_), Some(_)) => differences(&before, &after),
+        (Some(_), Some(_)) => format_differences(&before, &after),
     };
     if text.is_empty() {
         "-".to_owned()
@@ -46,7 +46,11 @@ pub(super) fn summarize(record: &Value) -> String {
     }
 }
 
-fn differences(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
+/// Lists each changed field as `name old -> new`.
+fn format_differences(
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> String {
     let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
     names.sort();
     names.dedup();
@@ -61,7 +65,7 @@ fn differences(before: &BTreeMap<String, String>, after: &BTreeMap<String, Strin
 
 /// Formats the name and value of a field. Returns `None` for empty and internal fields.
 fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
-    // Revisions and fleet times are internal.
+    // Revisions and times in milliseconds are internal values, which mean nothing to the user.
     if name == "revision" || name.ends_with("_ms") {
         return None;
     }
@@ -96,7 +100,7 @@ mod tests {
 
     use super::*;
 
-    fn group(version: u32, priority: i32) -> Value {
+    fn group_json(version: u32, priority: i32) -> Value {
         json!({
             "assignment": {"next": {"configuration": "edge", "hash": "ab", "version": version}, "settled": null},
             "pace": "slow-start", "priority": priority, "revision": version * 100, "selector": "env=prod",
@@ -108,12 +112,15 @@ mod tests {
         let change =
             |before: Value, after: Value| summarize(&json!({"before": before, "after": after}));
         assert_eq!(
-            change(group(6, 0), group(7, 0)),
+            change(group_json(6, 0), group_json(7, 0)),
             "configuration edge@6 -> edge@7"
         );
-        assert_eq!(change(group(6, 0), group(6, 5)), "priority 0 -> 5");
         assert_eq!(
-            change(Value::Null, group(6, 0)),
+            change(group_json(6, 0), group_json(6, 5)),
+            "priority 0 -> 5"
+        );
+        assert_eq!(
+            change(Value::Null, group_json(6, 0)),
             "configuration edge@6, pace slow-start, priority 0, selector env=prod"
         );
         assert_eq!(
@@ -121,7 +128,7 @@ mod tests {
             "was name ci, role viewer"
         );
         assert_eq!(change(Value::Null, Value::Null), "-");
-        assert_eq!(change(group(1, 0), group(1, 0)), "-");
+        assert_eq!(change(group_json(1, 0), group_json(1, 0)), "-");
     }
 
     #[test]
@@ -132,8 +139,8 @@ mod tests {
 
     #[test]
     fn quarantine_shows_the_version_and_the_reason() {
-        let after = json!({"group": group(7, 0), "reason": "3 agents failed"});
-        let record = json!({"before": group(7, 0), "after": after});
+        let after = json!({"group": group_json(7, 0), "reason": "3 agents failed"});
+        let record = json!({"before": group_json(7, 0), "after": after});
         assert_eq!(summarize(&record), "edge@7: 3 agents failed");
     }
 }

@@ -1,4 +1,6 @@
 //! `ampora audit export`: prints records as JSON lines and verifies their hashes locally.
+//!
+//! Audit records form a hash chain: each record contains the hash of the record before it.
 
 use std::io::Write;
 
@@ -11,20 +13,23 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::text::items;
 use crate::cli::{CliError, print_bytes};
 
-/// Records per request.
+/// The number of records that one request fetches.
 const PAGE_ITEMS: u32 = 500;
 
 /// Maximum number of errors listed; the rest are only counted.
 const ERRORS_MAX: usize = 20;
 
-/// Prints one page at a time, so that a long chain is never held in memory.
-pub(super) async fn run(context: &CommandContext, span: &TimeRangeArgs) -> Result<(), CliError> {
+/// Exports the records one page at a time, so that a long chain is never held in memory.
+pub(super) async fn run(
+    context: &CommandContext,
+    time_range: &TimeRangeArgs,
+) -> Result<(), CliError> {
     let mut verifier = ChainVerifier::default();
-    let mut token: Option<String> = None;
+    let mut continue_token: Option<String> = None;
     loop {
-        let call = super::list_call(span)
+        let call = super::list_call(time_range)
             .with("limit", Some(PAGE_ITEMS))
-            .with("continue", token.as_ref());
+            .with("continue", continue_token.as_ref());
         let response = context.client.get(call).await?;
         let mut lines = Vec::new();
         for item in items(&response, "items") {
@@ -33,7 +38,9 @@ pub(super) async fn run(context: &CommandContext, span: &TimeRangeArgs) -> Resul
         }
         print_bytes(&lines)?;
         match response.get("continue").and_then(Value::as_str) {
-            Some(next) if token.as_deref() != Some(next) => token = Some(next.to_owned()),
+            Some(next) if continue_token.as_deref() != Some(next) => {
+                continue_token = Some(next.to_owned())
+            }
             Some(_) | None => break,
         }
     }
@@ -43,7 +50,7 @@ pub(super) async fn run(context: &CommandContext, span: &TimeRangeArgs) -> Resul
 /// Verifies a chain of records, newest first.
 #[derive(Debug, Default)]
 struct ChainVerifier {
-    /// The sequence number and `previous` hash of the last record checked.
+    /// The sequence number of the record that was checked last, and the hash that it expects its predecessor to have.
     newer_record: Option<(u64, [u8; 32])>,
     errors: Vec<String>,
     error_count: usize,
@@ -51,10 +58,10 @@ struct ChainVerifier {
 
 impl ChainVerifier {
     fn check(&mut self, item: &Value) {
-        let Some(record) = record(item) else {
+        let Some(record) = parse_record(item) else {
             self.newer_record = None;
-            let (seq, why) = (&item["seq"], &item["damaged"]);
-            return self.report(format!("record {seq} cannot be read: {why}"));
+            let (seq, reason) = (&item["seq"], &item["damaged"]);
+            return self.report(format!("record {seq} cannot be read: {reason}"));
         };
         if record.digest() != record.hash {
             self.report(format!(
@@ -84,23 +91,23 @@ impl ChainVerifier {
             return Ok(());
         }
         let mut text = self.errors.join("\n");
-        let more = self.error_count - self.errors.len();
-        if more > 0 {
-            text.push_str(&format!("\nand {more} more"));
+        let unlisted = self.error_count - self.errors.len();
+        if unlisted > 0 {
+            text.push_str(&format!("\nand {unlisted} more"));
         }
         Err(ClientError::Audit(text))
     }
 }
 
 /// Parses an exported record.
-fn record(item: &Value) -> Option<AuditRecord> {
+fn parse_record(item: &Value) -> Option<AuditRecord> {
     let number = |field: &str| item.get(field)?.as_u64();
     let text = |field: &str| Some(item.get(field)?.as_str()?.into());
     let hash = |field: &str| {
         let bytes = hex::decode(item.get(field)?.as_str()?).ok()?;
         <[u8; 32]>::try_from(bytes).ok()
     };
-    // This is canonical JSON: keys are sorted and there is no whitespace.
+    // `to_string` produces the canonical JSON that the node hashed: sorted keys and no whitespace.
     let state = |field: &str| Some(item.get(field)?.to_string().into());
     Some(AuditRecord {
         seq: number("seq")?,
@@ -153,7 +160,7 @@ mod tests {
         })
     }
 
-    fn hash(record: &Value) -> [u8; 32] {
+    fn hash_of(record: &Value) -> [u8; 32] {
         let bytes = hex::decode(record["hash"].as_str().unwrap()).unwrap();
         bytes.try_into().unwrap()
     }
@@ -165,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_match_the_servers_and_reveal_tampering() {
+    fn verifier_accepts_valid_records_and_detects_tampering() {
         let text = Json::object([
             (
                 "z",
@@ -178,16 +185,16 @@ mod tests {
             ("n", Json::from(i32::MIN)),
         ]);
         let first = record_json(1, [0; 32], &text.canonical());
-        let second = record_json(2, hash(&first), "{}");
+        let second = record_json(2, hash_of(&first), "{}");
         assert_eq!(verify(&[second.clone(), first.clone()]), Ok(()));
         // Records that are not adjacent are not compared.
         assert_eq!(
             verify(&[record_json(9, [1; 32], "{}"), first.clone()]),
             Ok(())
         );
-        let mut other = second.clone();
-        other["actor"] = json!("bob");
-        let error = verify(&[other, first.clone()]).unwrap_err();
+        let mut tampered = second.clone();
+        tampered["actor"] = json!("bob");
+        let error = verify(&[tampered, first.clone()]).unwrap_err();
         assert!(
             error.starts_with("record 2: the content does not match"),
             "{error}"
@@ -200,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn listed_errors_are_limited() {
+    fn number_of_listed_errors_is_limited() {
         let damaged: Vec<_> = (0..50).map(|seq| json!({ "seq": seq })).collect();
         let error = verify(&damaged).unwrap_err();
         assert_eq!(error.lines().count(), ERRORS_MAX + 1);

@@ -120,7 +120,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
             return row;
         }
         let change = change::summarize(item);
-        let mut row = vec![cell(item, "/seq"), whole_seconds(&cell(item, "/at"))];
+        let mut row = vec![cell(item, "/seq"), strip_fraction(&cell(item, "/at"))];
         row.extend(["/actor", "/action", "/target"].map(|pointer| cell(item, pointer)));
         if options.is_wide {
             row.extend(["/from", "/token_id", "/request_id"].map(|pointer| cell(item, pointer)));
@@ -135,7 +135,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
 }
 
 /// Removes the fractional seconds from a timestamp.
-fn whole_seconds(at: &str) -> String {
+fn strip_fraction(at: &str) -> String {
     match at.split_once('.') {
         Some((whole_seconds, _)) => format!("{whole_seconds}Z"),
         None => at.to_owned(),
@@ -149,13 +149,15 @@ fn is_intact(response: &Value) -> bool {
 /// Asks the node to verify the chain page by page, and adds up the record counts.
 async fn verify(context: &CommandContext) -> Result<(), CliError> {
     let mut records = 0;
-    let mut token: Option<String> = None;
+    let mut continue_token: Option<String> = None;
     let response = loop {
-        let call = Call::get(&["audit", "verify"]).with("continue", token.as_ref());
+        let call = Call::get(&["audit", "verify"]).with("continue", continue_token.as_ref());
         let mut response = context.client.get(call).await?;
         records += number(&response, "/records");
         match response.get("continue").and_then(Value::as_str) {
-            Some(next) if token.as_deref() != Some(next) => token = Some(next.to_owned()),
+            Some(next) if continue_token.as_deref() != Some(next) => {
+                continue_token = Some(next.to_owned())
+            }
             Some(_) | None => {
                 response["records"] = json!(records);
                 break response;
@@ -166,6 +168,9 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
     if is_intact(&response) {
         return Ok(());
     }
-    let (at, why) = (cell(&response, "/broken_at"), cell(&response, "/why"));
-    Err(ClientError::Audit(format!("the audit chain is broken at record {at}: {why}")).into())
+    let (at, reason) = (cell(&response, "/broken_at"), cell(&response, "/why"));
+    Err(ClientError::Audit(format!(
+        "the audit chain is broken at record {at}: {reason}"
+    ))
+    .into())
 }

@@ -39,7 +39,7 @@ Examples:
 }
 
 impl BackupCommand {
-    /// Returns whether the command reads a stopped node instead of connecting to one.
+    /// Returns whether the command reads the data directory of a stopped node instead of connecting to a running node.
     pub(super) fn reads_data_dir(&self) -> bool {
         matches!(self, Self::Save(args) if args.offline)
     }
@@ -114,12 +114,12 @@ fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value
 }
 
 const BACKUP: Renderers = Renderers {
-    text: |response, _| card(&lines(response)),
+    text: |response, _| card(&detail_lines(response)),
     names: |response| vec![cell(response, "/id")],
 };
 
 /// Returns the lines of a backup's detail view.
-fn lines(response: &Value) -> Vec<(&'static str, String)> {
+fn detail_lines(response: &Value) -> Vec<(&'static str, String)> {
     vec![
         ("backup", cell(response, "/file")),
         ("created", cell(response, "/created_at")),
@@ -133,14 +133,14 @@ fn lines(response: &Value) -> Vec<(&'static str, String)> {
                 cell(response, "/version")
             ),
         ),
-        ("rows", counts(response)),
+        ("rows", format_row_counts(response)),
         ("bytes", cell(response, "/size_bytes")),
         ("sha256", cell(response, "/sha256")),
     ]
 }
 
-/// Formats the row counts, without internal rows.
-fn counts(response: &Value) -> String {
+/// Formats how many agents, groups and other objects a backup contains. Internal rows are omitted.
+fn format_row_counts(response: &Value) -> String {
     let kinds = [
         "agents",
         "configurations",

@@ -6,7 +6,7 @@ use std::fs::File;
 use ampora_raft::time::Clock;
 use serde_json::json;
 
-use super::{BackupFileArgs, counts, describe};
+use super::{BackupFileArgs, describe, format_row_counts};
 use crate::cli::args::SourceArgs;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::{Output, Renderers};
@@ -18,7 +18,7 @@ use crate::{config, node};
 const RESTORED: Renderers = Renderers {
     text: |description, _| {
         let head = card(&[
-            ("restored", counts(description)),
+            ("restored", format_row_counts(description)),
             ("created", cell(description, "/created_at")),
             ("index", cell(description, "/applied_index")),
             (

@@ -17,7 +17,7 @@ use crate::cli::args::SourceArgs;
 use crate::cli::client::CommandContext;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::{Output, note};
+use crate::cli::client::output::{Output, print_note};
 use crate::cli::client::text::cell;
 use crate::cli::{CliError, ProcessContext, files, sources};
 use crate::clock::SystemClock;
@@ -32,19 +32,19 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
-    refuse_existing(args)?;
+    check_overwrite_allowed(args)?;
     let mut attempts = 1;
     let partial = loop {
-        match fetch(context, path).await {
+        match download_snapshot(context, path).await {
             Ok(partial) => break partial,
             Err(error) if attempts < ATTEMPTS_MAX && is_retryable(&error) => {
-                note(&format!("{error}\ntaking another snapshot"));
+                print_note(&format!("{error}\ntaking another snapshot"));
                 attempts += 1;
             }
             Err(error) => return Err(error.into()),
         }
     };
-    finish(partial, args, context.output)
+    verify_and_persist(partial, args, context.output)
 }
 
 /// Backs up the data directory that `serve` would use with the same options.
@@ -54,7 +54,7 @@ pub(super) fn run_offline(
     output: Output,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    refuse_existing(args)?;
+    check_overwrite_allowed(args)?;
     files::restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let node =
@@ -62,18 +62,22 @@ pub(super) fn run_offline(
     let partial = PartialFile::create(&args.file)?;
     node.save(&partial.file, SystemClock.wall_ms())
         .map_err(write_error(&args.file))?;
-    finish(partial, args, output)
+    verify_and_persist(partial, args, output)
 }
 
 /// Verifies the temporary file, renames it and prints its summary.
-fn finish(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
+fn verify_and_persist(
+    partial: PartialFile,
+    args: &SaveArgs,
+    output: Output,
+) -> Result<(), CliError> {
     let path = &args.file;
     let file = File::open(&partial.path).map_err(write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
-    refuse_existing(args)?;
+    check_overwrite_allowed(args)?;
     partial.persist(path)?;
     output.show(
         &describe(path, &header, &summary),
@@ -82,7 +86,8 @@ fn finish(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), C
     )
 }
 
-fn refuse_existing(args: &SaveArgs) -> Result<(), ClientError> {
+/// Fails if the destination exists and `--force` was not given.
+fn check_overwrite_allowed(args: &SaveArgs) -> Result<(), ClientError> {
     if !args.force && args.file.symlink_metadata().is_ok() {
         return Err(ClientError::Exists(args.file.clone()));
     }
@@ -97,34 +102,37 @@ fn is_retryable(error: &ClientError) -> bool {
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
-async fn fetch(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
+async fn download_snapshot(
+    context: &CommandContext,
+    path: &Path,
+) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
     let snapshot = context.client.call(call).await?.body;
     let id = cell(&snapshot, "/id");
     let mut partial = PartialFile::create(path)?;
-    let bar = bar(context);
+    let spinner = start_spinner(context);
     let call = Call::get(&["cluster", "snapshots", &id]);
     let download = context.client.download(call, |bytes| {
-        bar.inc(bytes.len() as u64);
+        spinner.inc(bytes.len() as u64);
         partial.file.write_all(bytes).map_err(write_error(path))
     });
     let result = download.await;
-    bar.finish_and_clear();
+    spinner.finish_and_clear();
     result?;
     partial.file.sync_all().map_err(write_error(path))?;
     Ok(partial)
 }
 
 /// Shows a spinner on a terminal. The total size is not known in advance.
-fn bar(context: &CommandContext) -> ProgressBar {
+fn start_spinner(context: &CommandContext) -> ProgressBar {
     if !context.output.shows_progress {
         return ProgressBar::hidden();
     }
-    let bar = ProgressBar::new_spinner();
+    let spinner = ProgressBar::new_spinner();
     let style = ProgressStyle::with_template("{spinner} {bytes} saved, {binary_bytes_per_sec}");
-    bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(SPINNER_INTERVAL);
-    bar
+    spinner.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    spinner.enable_steady_tick(SPINNER_INTERVAL);
+    spinner
 }
 
 /// A temporary file that is deleted on drop unless it was persisted.
@@ -180,6 +188,7 @@ impl Drop for PartialFile {
     }
 }
 
+/// Returns a function that converts an I/O error into a [`ClientError::Write`] for `path`.
 fn write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     let path = path.to_owned();
     move |source| ClientError::Write {

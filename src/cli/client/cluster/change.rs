@@ -8,13 +8,13 @@ use serde_json::{Map, Value, json};
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::node_id;
-use crate::cli::client::output::{Renderers, note};
+use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{card, cell, items, text_at};
 use crate::cli::client::times::seconds;
 use crate::cli::client::{ClientError, CommandContext};
 
 /// Maximum size of a token file.
-const FILE_BYTES_MAX: usize = 16 * 1024;
+const TOKEN_FILE_BYTES_MAX: usize = 16 * 1024;
 
 /// Arguments of `cluster join-token`.
 #[derive(Debug, clap::Args)]
@@ -124,7 +124,10 @@ const LEVEL: Renderers = Renderers {
     names: |response| vec![cell(response, "/feature_level")],
 };
 
-pub(super) async fn join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
+pub(super) async fn create_join_token(
+    context: &CommandContext,
+    args: &TokenArgs,
+) -> Result<(), CliError> {
     let mut body = Map::new();
     body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
     body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
@@ -152,7 +155,7 @@ fn read_token(args: &JoinArgs) -> Result<String, CliError> {
             Box::new(std::fs::File::open(&args.token_file)?)
         };
         source
-            .take(FILE_BYTES_MAX as u64)
+            .take(TOKEN_FILE_BYTES_MAX as u64)
             .read_to_string(&mut text)?;
         Ok(text)
     };
@@ -171,7 +174,7 @@ pub(super) async fn set_role(
     let response = context.client.call(call.body(Body::Json(body))).await?;
     context.show(&response.body, MEMBERSHIP)?;
     if response.status == StatusCode::ACCEPTED {
-        note(&format!(
+        print_note(&format!(
             "node {} is not a {role} yet: a promotion waits until the node has caught up and the \
              number of voters stays odd, a demotion until enough other voters are live",
             node
@@ -200,7 +203,10 @@ pub(super) async fn transfer_leader(
     send_and_show(context, call, body, LEADER).await
 }
 
-pub(super) async fn finalize(context: &CommandContext, dry_run: bool) -> Result<(), CliError> {
+pub(super) async fn finalize_upgrade(
+    context: &CommandContext,
+    dry_run: bool,
+) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
     let call = call.with("dry_run", dry_run.then_some(true));
     send_and_show(context, call, json!({}), LEVEL).await

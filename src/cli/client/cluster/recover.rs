@@ -1,4 +1,6 @@
 //! `ampora cluster recover`: turns a stopped member into a single-node cluster, and reports the data that may be lost.
+//!
+//! The member is called the survivor. Its new cluster gets a new lineage, the random ID that identifies a cluster.
 
 use ampora_raft::time::Clock;
 use serde_json::{Value, json};
@@ -6,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::args::ConnectionArgs;
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, card, cell, items, text_at};
-use crate::cli::client::{output, runtime};
+use crate::cli::client::{build_runtime, output_settings};
 use crate::cli::{CliError, ProcessContext, files, sources};
 use crate::clock::{SystemClock, rfc3339};
 use crate::node::recover::StoppedNode;
@@ -24,7 +26,8 @@ pub struct RecoverArgs {
     yes: bool,
 }
 
-const LOSSES: [&str; 5] = [
+/// The kinds of data that a recovery may lose, as shown to the user.
+const POSSIBLE_LOSSES: [&str; 5] = [
     "Changes that the others accepted after this node's last entry. Agents return to the configurations in this log.",
     "Revocations among those changes: such tokens are valid again.",
     "Queued restarts and messages, which end as outcome_unknown.",
@@ -33,7 +36,7 @@ const LOSSES: [&str; 5] = [
 ];
 
 const VIEW: Renderers = Renderers {
-    text,
+    text: report_text,
     names: |report| vec![cell(report, "/cluster_id")],
 };
 
@@ -48,17 +51,17 @@ pub(in crate::cli::client) fn run(
         ));
     }
     files::restrict_umask();
-    let output = output(&connection, process);
+    let output = output_settings(&connection, process);
     let config = config::load(&sources(connection.source, process))?.config;
-    let failed = |error| CliError::Failed(format!("cannot recover: {error:#}"));
-    let runtime = runtime()?;
+    let recovery_error = |error| CliError::Failed(format!("cannot recover: {error:#}"));
+    let runtime = build_runtime()?;
     let opened = runtime.block_on(StoppedNode::open_survivor(&config));
     runtime.shutdown_background();
-    let survivor = opened.map_err(failed)?;
+    let survivor = opened.map_err(recovery_error)?;
     let (mut report, now_ms) = (describe(&survivor), SystemClock.wall_ms());
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let old_state_path = survivor.recover(lineage, now_ms).map_err(failed)?;
+        let old_state_path = survivor.recover(lineage, now_ms).map_err(recovery_error)?;
         report["cluster_id"] = json!(format!("{lineage:032x}"));
         report["set_aside"] = json!(old_state_path.display().to_string());
     }
@@ -67,8 +70,8 @@ pub(in crate::cli::client) fn run(
 
 fn describe(survivor: &StoppedNode) -> Value {
     let (fleet, end) = (&survivor.state.fleet, &survivor.state.end);
-    let others = fleet.peers().filter(|peer| peer.id != survivor.node);
-    let others = others.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
+    let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
+    let other_members = other_members.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
     let clock = fleet.downtime();
     let last_entry_ms = clock.wall_ms + fleet.meta().time_ms.saturating_sub(clock.at_ms);
     json!({
@@ -79,14 +82,14 @@ fn describe(survivor: &StoppedNode) -> Value {
         "last_entry_at": rfc3339(last_entry_ms),
         "unconfirmed_entries": end.unconfirmed,
         "agents": fleet.agents_len(),
-        "removed_nodes": Vec::from_iter(others),
-        "may_be_lost": LOSSES,
+        "removed_nodes": Vec::from_iter(other_members),
+        "may_be_lost": POSSIBLE_LOSSES,
     })
 }
 
-fn text(report: &Value, _: &RenderOptions) -> String {
+fn report_text(report: &Value, _: &RenderOptions) -> String {
     let field = |pointer| cell(report, pointer);
-    let others = items(report, "removed_nodes")
+    let other_members = items(report, "removed_nodes")
         .iter()
         .map(|node| format!("node {} at {}", cell(node, "/id"), cell(node, "/address")));
     let head = card(&[
@@ -112,8 +115,8 @@ fn text(report: &Value, _: &RenderOptions) -> String {
             format!("{} entries, which are kept", field("/unconfirmed_entries")),
         ),
         ("agents", field("/agents")),
-        ("removes", Vec::from_iter(others).join("\n")),
-        ("may be lost", LOSSES.join("\n")),
+        ("removes", Vec::from_iter(other_members).join("\n")),
+        ("may be lost", POSSIBLE_LOSSES.join("\n")),
     ]);
     match text_at(report, "/cluster_id") {
         Some(cluster) => format!(

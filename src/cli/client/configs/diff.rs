@@ -16,17 +16,17 @@ pub struct DiffArgs {
     #[arg(value_parser = name)]
     name: String,
     /// Old version: a number or `newest`
-    #[arg(value_parser = version_arg)]
+    #[arg(value_parser = parse_version)]
     from: String,
     /// New version: a number or `newest`
-    #[arg(value_parser = version_arg)]
+    #[arg(value_parser = parse_version)]
     to: String,
     /// Include secrets; this leaves an audit record
     #[arg(long)]
     raw: bool,
 }
 
-fn version_arg(text: &str) -> Result<String, String> {
+fn parse_version(text: &str) -> Result<String, String> {
     if text == "newest" || text.parse::<u32>().is_ok_and(|number| number > 0) {
         return Ok(text.to_owned());
     }
@@ -34,16 +34,16 @@ fn version_arg(text: &str) -> Result<String, String> {
 }
 
 const VIEW: Renderers = Renderers {
-    text: |response, _| text(response),
+    text: |response, _| diff_text(response),
     names: |response| {
         let changed = items(response, "files")
             .iter()
-            .filter(|file| !is_same(file));
+            .filter(|file| !is_unchanged(file));
         changed.map(|file| cell(file, "/name")).collect()
     },
 };
 
-fn is_same(file: &Value) -> bool {
+fn is_unchanged(file: &Value) -> bool {
     file.get("change").and_then(Value::as_str) == Some("same")
 }
 
@@ -58,10 +58,10 @@ pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), 
 }
 
 /// Concatenates the diffs of all changed files.
-fn text(response: &Value) -> String {
+fn diff_text(response: &Value) -> String {
     let files = items(response, "files")
         .iter()
-        .filter(|file| !is_same(file));
+        .filter(|file| !is_unchanged(file));
     files.map(file_text).collect()
 }
 
@@ -106,19 +106,19 @@ mod tests {
                 "from_content_type": "text/yaml", "to_content_type": ""},
         ]});
         assert_eq!(
-            text(&response),
+            diff_text(&response),
             "--- a\n+++ b\n@@ -1 +1 @@\n-\\u{1b}x\n+y\n\
              # file c added: it is not text\n\
              # file d changed: content type text/yaml before, - after\n"
         );
-        assert_eq!(text(&json!({"files": []})), "");
+        assert_eq!(diff_text(&json!({"files": []})), "");
     }
 
     #[test]
-    fn versions_are_numbers_or_the_newest() {
-        assert!(version_arg("1").is_ok() && version_arg("newest").is_ok());
+    fn version_is_a_positive_number_or_newest() {
+        assert!(parse_version("1").is_ok() && parse_version("newest").is_ok());
         for bad in ["", "0", "-1", "x", "4294967296"] {
-            assert!(version_arg(bad).is_err(), "{bad}");
+            assert!(parse_version(bad).is_err(), "{bad}");
         }
     }
 }

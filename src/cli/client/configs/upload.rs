@@ -1,4 +1,4 @@
-//! The files of `ampora configs put`: their names, content types and bytes.
+//! Reads the files given to `ampora configs put` and builds the request body from them.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -43,6 +43,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
     Ok(Body::Json(json!({ "files": entries })))
 }
 
+/// Describes a file as the REST API expects it. Content that is not UTF-8 is encoded as base64.
 pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
     let content_type = content_type(name, path, bytes);
     match std::str::from_utf8(bytes) {
@@ -58,7 +59,7 @@ pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -
 pub(in crate::cli::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
     let path = path.to_string_lossy();
     let name = if name.contains('.') { name } else { &path };
-    // An editor may have saved YAML as UTF-16.
+    // A YAML file is not necessarily UTF-8: it may have been saved as UTF-16.
     collector::content_type(name, std::str::from_utf8(bytes).is_ok())
 }
 
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn file_that_is_too_large_is_not_read_to_its_end() {
-        let error = read(Path::new("/dev/zero")).expect_err("the file exceeds the limit");
+        let error = read(Path::new("/dev/zero")).expect_err("the file should exceed the limit");
         assert!(
             matches!(&error, ClientError::File { source, .. } if source.to_string().contains("more than"))
         );
@@ -107,7 +108,7 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             path
         };
-        let (yaml, sdk) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
+        let (yaml, json_file) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
         let files = |files: &[&PathBuf], name| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
             match body(&files, name) {
@@ -120,15 +121,15 @@ mod tests {
         );
         let json = "application/json";
         assert_eq!(
-            files(&[&sdk], None),
+            files(&[&json_file], None),
             json!([{"name": "", "content_type": json, "body": "{}"}])
         );
         assert_eq!(
-            files(&[&sdk], Some("telemetry")),
+            files(&[&json_file], Some("telemetry")),
             json!([{"name": "telemetry", "content_type": json, "body": "{}"}])
         );
         assert_eq!(
-            files(&[&yaml, &sdk], None),
+            files(&[&yaml, &json_file], None),
             json!([
                 {"name": "a.yaml", "content_type": "text/yaml", "body": "a: 1"},
                 {"name": "sdk.json", "content_type": json, "body": "{}"},

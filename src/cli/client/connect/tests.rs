@@ -90,7 +90,7 @@ fn options_override_environment_which_overrides_files() {
 }
 
 #[test]
-fn token_of_this_machine_is_not_sent_elsewhere() {
+fn local_token_is_not_sent_to_a_remote_node() {
     let dir = data_dir_with_token();
     let remote = connection(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
     let node = find(remote, &process(&[])).unwrap();
@@ -100,25 +100,26 @@ fn token_of_this_machine_is_not_sent_elsewhere() {
 #[test]
 fn remote_node_needs_no_local_configuration() {
     let dir = tempfile::tempdir().unwrap();
-    let broken = process(&[("AMPORA_NONSENSE__KEY", "1")]);
+    let invalid_env = process(&[("AMPORA_NONSENSE__KEY", "1")]);
     let remote = connection(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
-    assert!(find(remote, &broken).is_ok());
-    let both = connection(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
-    assert!(find(both, &broken).is_ok());
-    let here = connection(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
-    let error = find(here, &broken).expect_err("the data directory is not known");
+    assert!(find(remote, &invalid_env).is_ok());
+    let with_token = connection(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
+    assert!(find(with_token, &invalid_env).is_ok());
+    let local_without_token = connection(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
+    let error =
+        find(local_without_token, &invalid_env).expect_err("the configuration should be invalid");
     assert!(matches!(error, CliError::Config(_)), "{error}");
 }
 
 #[test]
-fn chosen_port_comes_from_the_running_node() {
+fn port_zero_is_resolved_from_node_json() {
     let dir = data_dir_with_token();
     let any_port = || connection(None, None, dir.path(), &["admin.listen=127.0.0.1:0"]);
-    let error = find(any_port(), &process(&[])).expect_err("no node runs");
+    let error = find(any_port(), &process(&[])).expect_err("the port should be unknown");
     assert!(error.to_string().contains("node.json"), "{error}");
     assert!(error.to_string().contains("ampora serve"), "{error}");
-    let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
-    std::fs::write(dir.path().join("node.json"), written).unwrap();
+    let node_json = r#"{"admin_address": "127.0.0.1:39001"}"#;
+    std::fs::write(dir.path().join("node.json"), node_json).unwrap();
     let node = find(any_port(), &process(&[])).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:39001/");
 }
@@ -128,21 +129,21 @@ fn system_data_dir_is_the_fallback() {
     let dir = tempfile::tempdir().unwrap();
     let system_dir = dir.path().join("system");
     let default = Config::default().node.data_dir;
-    assert_eq!(data_dir(default.clone(), &system_dir), default);
+    assert_eq!(choose_data_dir(default.clone(), &system_dir), default);
     std::fs::create_dir(&system_dir).unwrap();
-    assert_eq!(data_dir(default, &system_dir), system_dir);
+    assert_eq!(choose_data_dir(default, &system_dir), system_dir);
     let configured = dir.path().join("mine");
-    assert_eq!(data_dir(configured.clone(), &system_dir), configured);
+    assert_eq!(choose_data_dir(configured.clone(), &system_dir), configured);
 }
 
 #[test]
-fn unused_data_dir_is_an_error() {
+fn data_dir_without_a_running_node_is_an_error() {
     let dir = data_dir_with_token();
     std::fs::write(dir.path().join("lock"), "1").unwrap();
-    let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
-    std::fs::write(dir.path().join("node.json"), written).unwrap();
+    let node_json = r#"{"admin_address": "127.0.0.1:39001"}"#;
+    std::fs::write(dir.path().join("node.json"), node_json).unwrap();
     let stopped = || connection(None, None, dir.path(), &[]);
-    let error = find(stopped(), &process(&[])).expect_err("the node is stopped");
+    let error = find(stopped(), &process(&[])).expect_err("a stopped node should be an error");
     let path = dir.path().display().to_string();
     assert!(
         error
@@ -154,15 +155,15 @@ fn unused_data_dir_is_an_error() {
     remote.client.url = Some("http://127.0.0.1:39001".to_owned());
     assert!(find(remote, &process(&[])).is_ok());
     let absent = connection(None, None, &dir.path().join("absent"), &[]);
-    let error = find(absent, &process(&[])).expect_err("the directory does not exist");
+    let error = find(absent, &process(&[])).expect_err("a missing directory should be an error");
     assert!(error.to_string().contains("does not exist"), "{error}");
 }
 
 #[test]
 fn trust_comes_from_the_ca_file_or_the_local_node() {
     let dir = data_dir_with_token();
-    let written = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
-    std::fs::write(dir.path().join("node.json"), written).unwrap();
+    let node_json = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
+    std::fs::write(dir.path().join("node.json"), node_json).unwrap();
     let pinned = ServerTrust::Pinned("/c.pem".into());
     let no_env = process(&[]);
     let node = find(connection(None, None, dir.path(), &[]), &no_env).unwrap();
@@ -237,7 +238,7 @@ fn invalid_urls_and_tokens_are_rejected() {
     assert!(parse_url("http://h:1/behind/a/proxy/", "--url").is_ok());
     for bad in ["", "a b", "a\nb", "tokén"] {
         assert!(
-            token(bad, "--token").is_err_and(|error| error.is_usage()),
+            parse_token(bad, "--token").is_err_and(|error| error.is_usage()),
             "{bad:?}"
         );
     }

@@ -1,6 +1,7 @@
-//! The fleet of the demo: three groups, one with a staged rollout and one with a quarantined version.
+//! Creates the simulated agents and the three groups of the demo. One group has a staged rollout in progress, and one
+//! has a version that is quarantined because its agents reject it.
 //!
-//! Like a real fleet, it is created through OpAMP and the REST API.
+//! Like a real fleet, the demo fleet is created through OpAMP and the REST API.
 
 use std::io;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::cli::client::http::{Body, Call, Client};
 use crate::cli::client::text::items;
 use crate::simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
 
-const COLLECTOR: &str = include_str!("collector.yaml");
+const COLLECTOR_YAML: &str = include_str!("collector.yaml");
 
 /// The simulated agents: their labels `role`, `env` and `region`, their number and their behavior.
 const AGENTS: [(&str, &str, &str, usize, Profile); 7] = [
@@ -42,9 +43,9 @@ pub(super) async fn create(
     endpoint: &str,
 ) -> Result<Vec<SimulatedFleet>, CliError> {
     for name in ["node-agent", "gateway"] {
-        create_version(client, name, "First version", COLLECTOR.to_owned()).await?;
+        create_version(client, name, "First version", COLLECTOR_YAML.to_owned()).await?;
     }
-    let agents = connect(endpoint).await.map_err(CliError::Simulate)?;
+    let agents = start_agents(endpoint).await.map_err(CliError::Simulate)?;
     wait_for_agents(client, |_| true).await?;
     for group in GROUPS {
         assign(client, group, "all-at-once").await?;
@@ -63,16 +64,16 @@ pub(super) async fn create(
         ),
     ];
     for (group, (comment, old, new)) in GROUPS.into_iter().zip(changes) {
-        create_version(client, group.2, comment, COLLECTOR.replace(old, &new)).await?;
+        create_version(client, group.2, comment, COLLECTOR_YAML.replace(old, &new)).await?;
     }
     let [nodes, gateways, _] = GROUPS;
-    start_in_stages(client, nodes).await?;
+    start_staged_rollout(client, nodes).await?;
     assign(client, gateways, "slow-start").await?;
     Ok(agents)
 }
 
 /// Starts a rollout that stays in its second stage until an operator advances it.
-async fn start_in_stages(
+async fn start_staged_rollout(
     client: &Client,
     (group, _, configuration): (&str, &str, &str),
 ) -> Result<(), CliError> {
@@ -92,7 +93,7 @@ async fn start_in_stages(
     Ok(())
 }
 
-async fn connect(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
+async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     let mut fleets = Vec::new();
     for ((role, env, region, agents, profile), seed) in AGENTS.into_iter().zip(1..) {
         let name = format!("{env}-{role}-{region}-{{#}}");

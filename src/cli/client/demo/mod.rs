@@ -10,21 +10,22 @@ use tokio::sync::oneshot;
 
 use super::dashboard::{self, OpenArgs};
 use super::http::Client;
-use super::output::note;
-use super::{CommandContext, connect, output};
+use super::output::print_note;
+use super::{CommandContext, connect, output_settings};
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, files};
 use crate::config::{self, Config, Sources};
 use crate::node;
 use crate::telemetry::logs::Logs;
 
+/// The configuration of the demo node, in the syntax of `--set`.
 const SETTINGS: [&str; 6] = [
     "opamp.listen=127.0.0.1:0",
     "admin.listen=127.0.0.1:0",
     "peer.listen=127.0.0.1:0",
     "node.drain_seconds=2",
     "log.level=error",
-    // The open rollout keeps waiting for its silent agents.
+    // With this long timeout, the staged rollout keeps waiting for the agents that never confirm.
     "rollout.confirm_timeout_seconds=86400",
 ];
 
@@ -40,16 +41,16 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     };
     let config = config::load(&sources)?.config;
     let _logs = Logs::start(&config.log, process.stderr)?;
-    note("Starting a node with simulated agents…");
+    print_note("Starting a node with simulated agents…");
     let (ready, addresses) = oneshot::channel();
     let node = node::run(config, process.dashboard, |running, _| {
         ready
             .send((running.opamp_address, running.admin_address))
             .ok();
     });
-    let show = async {
+    let fleet_task = async {
         match addresses.await {
-            Ok(addresses) => show(addresses, directory.path(), args, process).await,
+            Ok(addresses) => run_fleet(addresses, directory.path(), args, process).await,
             // The node did not start. The `node` future returns the error.
             Err(_) => std::future::pending().await,
         }
@@ -57,14 +58,14 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
     runtime.block_on(async {
         tokio::select! {
-            ended = node => ended.map(drop).map_err(CliError::from),
-            Err(error) = show => Err(error),
+            outcome = node => outcome.map(drop).map_err(CliError::from),
+            Err(error) = fleet_task => Err(error),
         }
     })
 }
 
 /// Creates the fleet, prints the login link, and keeps the agents running.
-async fn show(
+async fn run_fleet(
     (opamp, admin): (SocketAddr, SocketAddr),
     directory: &Path,
     args: OpenArgs,
@@ -76,12 +77,12 @@ async fn show(
     connection.client.url = Some(format!("http://{admin}"));
     connection.client.token = Some(token.trim().to_owned());
     let context = CommandContext {
-        output: output(&connection, process),
+        output: output_settings(&connection, process),
         client: Client::new(connect::find(connection, process)?)?,
     };
     let endpoint = format!("ws://{opamp}{}", Config::default().opamp.path);
     let _agents = fleet::create(&context.client, &endpoint).await?;
-    note(&format!(
+    print_note(&format!(
         "\n\
          agents connect to  {endpoint}\n\
          command line       ampora status --data-dir {directory}\n\

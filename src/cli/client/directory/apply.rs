@@ -1,4 +1,5 @@
-//! `ampora apply`: prints the plan for a directory, then carries out that plan.
+//! `ampora apply`: makes the cluster's configurations and groups match the files in a directory. It first prints the
+//! plan, which is the list of necessary changes, and then applies that plan.
 
 use std::path::PathBuf;
 
@@ -14,7 +15,7 @@ use crate::cli::client::CommandContext;
 use crate::cli::client::configs::upload;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{Renderers, note};
+use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::problem::FieldError;
 use crate::cli::client::text::{cell, counted, escape, items, number};
 use crate::cli::{CliError, print};
@@ -73,15 +74,15 @@ pub(in crate::cli::client) async fn run(
     let mut body = request_body(&layout, &args)?;
     let call = Call::new(Method::POST, &["apply"]);
     // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
-    let planning = call
+    let dry_run_call = call
         .clone()
         .with("dry_run", Some(true))
         .body(Body::Json(body.clone()));
     let mut plan = context
         .client
-        .get(planning)
+        .get(dry_run_call)
         .await
-        .map_err(|error| with_paths(error, &layout))?;
+        .map_err(|error| with_source_paths(error, &layout))?;
     if context.output.is_human_readable() {
         print(&plan_text(&plan, &layout))?;
     }
@@ -107,11 +108,10 @@ pub(in crate::cli::client) async fn run(
         .with("max_affected", args.max_affected)
         .body(Body::Json(body));
     // The error may come from a retry, so an earlier attempt may have applied part of the plan.
-    let result = context
-        .client
-        .get(call)
-        .await
-        .inspect_err(|_| note("the plan was not completed: --dry-run shows what remains"))?;
+    let result =
+        context.client.get(call).await.inspect_err(|_| {
+            print_note("the plan was not completed: --dry-run shows what remains")
+        })?;
     context.show(&result, RESULT)
 }
 
@@ -158,14 +158,14 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
 }
 
 /// Rewrites an error so that it points to the source files instead of the request body.
-fn with_paths(error: ClientError, layout: &Layout) -> ClientError {
+fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
     let ClientError::Refused(problem) = &error else {
         return error;
     };
     let lines: Vec<_> = problem
         .errors
         .iter()
-        .filter_map(|error| locate(error, layout))
+        .filter_map(|error| locate_field_error(error, layout))
         .collect();
     if lines.is_empty() {
         return error;
@@ -182,13 +182,15 @@ fn with_paths(error: ClientError, layout: &Layout) -> ClientError {
     ))
 }
 
-fn locate(error: &FieldError, layout: &Layout) -> Option<String> {
+/// Formats an error with the file and position that its JSON pointer refers to. Returns `None` if there is no such
+/// file.
+fn locate_field_error(error: &FieldError, layout: &Layout) -> Option<String> {
     let parts: Vec<&str> = error.pointer.as_ref()?.split('/').skip(1).collect();
     let (path, position) = match parts[..] {
-        [CONFIGURATIONS, name, "files", at, ..] => {
+        [CONFIGURATIONS, name, "files", index, ..] => {
             let mut files = layout.configurations.get(name)?.files.values();
             (
-                files.nth(at.parse().ok()?)?,
+                files.nth(index.parse().ok()?)?,
                 error.line.map(|line| (line, error.column.unwrap_or(1))),
             )
         }

@@ -15,7 +15,7 @@ use crate::cli::args::ConnectionArgs;
 use crate::cli::client::configs::{file_bytes, upload};
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::{Renderers, note};
+use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{cell, counted, items, number};
 use crate::cli::client::{CommandContext, args};
 use crate::view::redact;
@@ -60,7 +60,7 @@ const RESULT: Renderers = Renderers {
 struct Export<'a> {
     directory: &'a Path,
     existing: Layout,
-    wanted: BTreeMap<PathBuf, Vec<u8>>,
+    desired: BTreeMap<PathBuf, Vec<u8>>,
 }
 
 pub(in crate::cli::client) async fn run(
@@ -73,33 +73,33 @@ pub(in crate::cli::client) async fn run(
         .pages(Call::get(&["configurations"]), "items", None)
         .await?;
     let directory = &*args.directory;
-    fs::create_dir_all(directory).map_err(unwritable(directory))?;
+    fs::create_dir_all(directory).map_err(write_error(directory))?;
     let mut export = Export {
         directory,
         existing: Layout::read(directory)?,
-        wanted: BTreeMap::new(),
+        desired: BTreeMap::new(),
     };
-    let mut newest = BTreeMap::new();
+    let mut newest_versions = BTreeMap::new();
     for configuration in items(&configurations, "items") {
-        let name = export.name_of(configuration)?;
+        let name = export.validated_name(configuration)?;
         let call =
             Call::get(&["configurations", &name, "versions", "newest"]).with("raw", Some(true));
         let version = client.get(call).await?;
         export.add_configuration(&name, items(&version, "files"))?;
-        newest.insert(name, number(&version, "/version"));
+        newest_versions.insert(name, number(&version, "/version"));
     }
     for group in items(&groups, "items") {
-        export.add_group(group, &newest)?;
+        export.add_group(group, &newest_versions)?;
     }
     let mut result = export.write(args.force)?;
-    result["configurations"] = newest.len().into();
+    result["configurations"] = newest_versions.len().into();
     result["groups"] = items(&groups, "items").len().into();
     context.show(&result, RESULT)
 }
 
 impl Export<'_> {
-    /// Validates a name before it becomes a path.
-    fn name_of(&self, object: &Value) -> Result<String, ClientError> {
+    /// Returns the name of a configuration or group, after checking that it is safe to use in a path.
+    fn validated_name(&self, object: &Value) -> Result<String, ClientError> {
         args::name(&cell(object, "/name")).map_err(|error| invalid(self.directory, error))
     }
 
@@ -149,17 +149,17 @@ impl Export<'_> {
                 );
             }
             paths.push((file_name.to_owned(), path.clone()));
-            self.wanted.insert(path, bytes);
+            self.desired.insert(path, bytes);
         }
-        layout::unique(paths).map(drop)
+        layout::collect_unique(paths).map(drop)
     }
 
     fn add_group(
         &mut self,
         group: &Value,
-        newest: &BTreeMap<String, u64>,
+        newest_versions: &BTreeMap<String, u64>,
     ) -> Result<(), ClientError> {
-        let name = self.name_of(group)?;
+        let name = self.validated_name(group)?;
         let existing = self.existing.groups.get(&name);
         let path = existing
             .cloned()
@@ -173,7 +173,7 @@ impl Export<'_> {
         }
         if let Some(assigned) = file["configuration"].as_object_mut() {
             assigned.retain(|field, _| field == "name" || field == "version");
-            if newest.get(&cell(group, "/configuration/name"))
+            if newest_versions.get(&cell(group, "/configuration/name"))
                 != Some(&number(group, "/configuration/version"))
             {
                 warn(
@@ -199,13 +199,13 @@ impl Export<'_> {
                 .map_err(|error| invalid(&path, error))?
                 .into_bytes()
         };
-        self.wanted.insert(path, bytes);
+        self.desired.insert(path, bytes);
         Ok(())
     }
 
-    /// Fails if an existing path contains a symlink. Two objects could share a file through it, so that writing one
-    /// would overwrite the other.
-    fn refuse_links(&self) -> Result<(), ClientError> {
+    /// Fails if an existing path contains a symlink. Two objects could share a file through a symlink, and writing one
+    /// object would then overwrite the other.
+    fn reject_symlinks(&self) -> Result<(), ClientError> {
         let mut paths = self
             .existing
             .files()
@@ -219,29 +219,30 @@ impl Export<'_> {
         }
     }
 
+    /// Writes the changed files and removes the obsolete ones. Without `force`, fails if an existing file would change.
     fn write(mut self, force: bool) -> Result<Value, ClientError> {
         let removed: Vec<_> = self
             .existing
             .files()
-            .filter(|path| !self.wanted.contains_key(*path))
+            .filter(|path| !self.desired.contains_key(*path))
             .collect();
-        self.wanted
+        self.desired
             .retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
         let replaced = self
             .existing
             .files()
-            .find(|path| self.wanted.contains_key(*path));
+            .find(|path| self.desired.contains_key(*path));
         if !force && let Some(path) = replaced.or(removed.first().copied()) {
             return Err(invalid(
                 path,
                 "differs from the cluster: --force replaces or removes it",
             ));
         }
-        if !removed.is_empty() || !self.wanted.is_empty() {
-            self.refuse_links()?;
+        if !removed.is_empty() || !self.desired.is_empty() {
+            self.reject_symlinks()?;
         }
         for path in &removed {
-            fs::remove_file(path).map_err(unwritable(path))?;
+            fs::remove_file(path).map_err(write_error(path))?;
             for folder in path
                 .ancestors()
                 .skip(1)
@@ -251,8 +252,8 @@ impl Export<'_> {
                 drop(fs::remove_dir(folder));
             }
         }
-        for (path, bytes) in &self.wanted {
-            replace(path, bytes).map_err(unwritable(path))?;
+        for (path, bytes) in &self.desired {
+            replace_file(path, bytes).map_err(write_error(path))?;
             if redact::body(bytes) != String::from_utf8_lossy(bytes) {
                 warn(
                     path,
@@ -261,14 +262,14 @@ impl Export<'_> {
             }
         }
         let text = |path: &PathBuf| path.display().to_string();
-        let written: Vec<_> = self.wanted.keys().map(text).collect();
+        let written: Vec<_> = self.desired.keys().map(text).collect();
         let removed: Vec<_> = removed.into_iter().map(text).collect();
         Ok(json!({"written": written, "removed": removed}))
     }
 }
 
 /// Replaces a file atomically with one that only its owner can read.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
@@ -278,10 +279,10 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 fn warn(path: &Path, message: &str) {
-    note(&format!("warning: {}", located(path, None, message)));
+    print_note(&format!("warning: {}", located(path, None, message)));
 }
 
-fn unwritable(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
+fn write_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
     move |source| ClientError::Write {
         path: path.to_owned(),
         source,

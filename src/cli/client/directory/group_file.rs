@@ -1,4 +1,4 @@
-//! The file of a group: the body of `PUT /groups/{name}` as YAML.
+//! Reads the file that defines a group. It contains the body of `PUT /groups/{name}` as YAML.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,11 +11,12 @@ use crate::cli::client::configs::upload;
 use crate::cli::client::error::ClientError;
 use crate::collector::yaml::{self, SyntaxError};
 
-/// Enough for the longest selector and all variables. It also bounds the expansion of aliases.
+/// The maximum file size, which is enough for the longest selector and all variables. It also bounds the expansion of
+/// YAML aliases.
 const FILE_BYTES_MAX: usize = 32 * 1024;
 
-/// A group. It is decoded here rather than by the node, so that errors have a line, and so that
-/// values such as `1.10` keep their spelling.
+/// The definition of a group. The client decodes it rather than the node, so that errors have a line number, and so
+/// that values such as `1.10` keep their spelling.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupFile {
@@ -34,7 +35,7 @@ pub(super) struct GroupFile {
     allow_missing: Option<bool>,
 }
 
-/// A version; the newest one if it has no number.
+/// The configuration version that a group assigns. Without a number, it is the newest version.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a map such as {name: edge}")]
 struct AssignedVersion {
@@ -59,13 +60,13 @@ pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(
             format!("{what} must not exceed {FILE_BYTES_MAX} bytes"),
         ));
     }
-    let refuse = |error: SyntaxError| {
+    let to_client_error = |error: SyntaxError| {
         let position = (error.line as u64, error.column as u64);
         ClientError::InvalidFiles(located(path, Some(position), error.message))
     };
-    // This limits nesting and aliases, and rejects repeated keys.
-    yaml::read(&bytes).map_err(refuse)?;
-    yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))
+    // This first pass only validates: it limits nesting and aliases, and rejects repeated keys.
+    yaml::read(&bytes).map_err(to_client_error)?;
+    yaml_serde::from_slice(&bytes).map_err(|error| to_client_error(yaml::syntax_error(&error)))
 }
 
 impl GroupFile {

@@ -1,6 +1,7 @@
 //! Maps the paths below a directory to configurations and groups.
 //!
-//! A file that fits no rule is an error. If it were skipped, a typo would make `--prune` delete its object.
+//! A file with an unexpected name is an error. If it were skipped, a typo in a file name would make `--prune` delete
+//! the configuration or group that the file defines.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,9 +16,9 @@ use crate::cli::client::error::ClientError;
 pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";
 
-/// The stem of the unnamed file in a folder.
+/// In a configuration's folder, the file with this stem (such as `_.yaml`) is sent to agents without a name.
 pub(super) const UNNAMED: &str = "_";
-/// The extensions of an unnamed file.
+/// The extensions that a file without a name may have on disk.
 pub(super) const EXTENSIONS: [&str; 5] = ["yaml", "yml", "json", "txt", "bin"];
 const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
@@ -27,7 +28,7 @@ const ENTRIES_MAX: usize = 4 * FILES_MAX;
 /// Paths, keyed by the name of the configuration, group or file.
 type Paths = BTreeMap<String, PathBuf>;
 
-/// The files of a directory.
+/// The configuration files and group files found in a directory.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) configurations: BTreeMap<String, ConfigurationPaths>,
@@ -43,11 +44,11 @@ pub(super) struct ConfigurationPaths {
 
 impl Layout {
     pub(super) fn read(directory: &Path) -> Result<Layout, ClientError> {
-        let root = directory.canonicalize().map_err(unreadable(directory))?;
+        let root = directory.canonicalize().map_err(read_error(directory))?;
         let mut configurations = BTreeMap::new();
-        for (name, path) in objects(&root, &directory.join(CONFIGURATIONS), &EXTENSIONS)? {
+        for (name, path) in list_objects(&root, &directory.join(CONFIGURATIONS), &EXTENSIONS)? {
             let files = if path.is_dir() {
-                files_below(&root, &path)?
+                list_files_recursively(&root, &path)?
             } else {
                 Paths::from([(String::new(), path.clone())])
             };
@@ -56,7 +57,7 @@ impl Layout {
                 configurations.insert(name, ConfigurationPaths { path, files });
             }
         }
-        let groups = objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
+        let groups = list_objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
         Ok(Layout {
             configurations,
             groups,
@@ -75,11 +76,13 @@ impl Layout {
 pub(super) fn is_representable(name: &str) -> bool {
     let is_plain =
         |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
-    name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED) && !is_stray(name)
+    name.split('/').all(is_plain)
+        && stem(name, &EXTENSIONS) != Some(UNNAMED)
+        && !is_note_or_backup(name)
 }
 
 /// Returns `true` for Markdown notes, backup files and leftovers of merges.
-fn is_stray(name: &str) -> bool {
+fn is_note_or_backup(name: &str) -> bool {
     name.ends_with('~') || stem(name, &["bak", "md", "orig", "rej"]).is_some()
 }
 
@@ -88,8 +91,8 @@ fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
     extensions.contains(&extension).then_some(stem)
 }
 
-/// Lists the configurations or the groups.
-fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, ClientError> {
+/// Lists the configurations or groups in `folder`, keyed by name.
+fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, ClientError> {
     if folder
         .symlink_metadata()
         .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -97,7 +100,7 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
         return Ok(Paths::new());
     }
     let mut paths = Vec::new();
-    for (name, path) in entries(root, folder)? {
+    for (name, path) in list_entries(root, folder)? {
         if path.is_dir() {
             paths.push((name, path));
         } else if let Some(stem) = stem(&name, extensions) {
@@ -109,7 +112,7 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
             ));
         }
     }
-    let paths = unique(paths)?;
+    let paths = collect_unique(paths)?;
     for (name, path) in &paths {
         args::name(name).map_err(|error| invalid(path, error))?;
     }
@@ -117,17 +120,17 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
 }
 
 /// Lists the files of a configuration by their path relative to its folder.
-fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
-    let mut pending = Vec::from_iter(entries(root, folder)?);
+fn list_files_recursively(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
+    let mut pending = Vec::from_iter(list_entries(root, folder)?);
     let mut files = Vec::new();
     for _ in 0..=ENTRIES_MAX {
         let Some((name, path)) = pending.pop() else {
-            return unique(files);
+            return collect_unique(files);
         };
         if path.is_dir() {
-            let below = entries(root, &path)?.into_iter();
+            let below = list_entries(root, &path)?.into_iter();
             pending.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
-        } else if is_stray(&name) {
+        } else if is_note_or_backup(&name) {
             return Err(invalid(
                 &path,
                 "this backup or note would be sent to agents: move it elsewhere",
@@ -145,7 +148,7 @@ fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
 }
 
 /// Rejects duplicate names, including those that differ only in case and would collide on macOS or Windows.
-pub(super) fn unique(paths: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
+pub(super) fn collect_unique(paths: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
     let mut by_lowercase = BTreeMap::new();
     for (name, path) in &paths {
         if let Some((other_name, other)) = by_lowercase.insert(name.to_lowercase(), (name, path)) {
@@ -162,11 +165,11 @@ pub(super) fn unique(paths: Vec<(String, PathBuf)>) -> Result<Paths, ClientError
 }
 
 /// Lists a folder without its hidden entries.
-fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
+fn list_entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     check_inside(root, folder)?;
     let mut paths = Paths::new();
-    for entry in fs::read_dir(folder).map_err(unreadable(folder))? {
-        let entry = entry.map_err(unreadable(folder))?;
+    for entry in fs::read_dir(folder).map_err(read_error(folder))? {
+        let entry = entry.map_err(read_error(folder))?;
         let path = entry.path();
         let name = entry
             .file_name()
@@ -182,7 +185,7 @@ fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
 
 /// Rejects symlinks that leave `root`, which could make a CI job upload or overwrite other files on its host.
 fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
-    let target = path.canonicalize().map_err(unreadable(path))?;
+    let target = path.canonicalize().map_err(read_error(path))?;
     // A checkout can have credentials in `.git`.
     if !target
         .strip_prefix(root)
@@ -196,7 +199,7 @@ fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
     Ok(())
 }
 
-fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
+fn read_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
     move |source| ClientError::File {
         path: path.to_owned(),
         source,

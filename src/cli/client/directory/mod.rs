@@ -1,4 +1,4 @@
-//! `ampora apply` and `ampora export`: configurations and groups as a directory of files.
+//! `ampora apply` and `ampora export`: read and write configurations and groups as a directory of files.
 
 pub(super) mod apply;
 pub(super) mod export;
@@ -19,6 +19,7 @@ fn located(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> 
     escape(&format!("{}{position}: {message}", path.display())).into_owned()
 }
 
+/// Creates an error about the file or folder at `path`.
 fn invalid(path: &Path, message: impl Display) -> ClientError {
     ClientError::InvalidFiles(located(path, None, message))
 }

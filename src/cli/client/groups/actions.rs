@@ -1,4 +1,4 @@
-//! `ampora groups preview`, `lift`, `revert` and `delete`.
+//! Implements `ampora groups preview`, `lift`, `revert` and `delete`.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::dry_run::diff_hint;
-use super::{CHANGED, DRY_RUN, FileArgs, hint, warnings_text};
+use super::{CHANGED, DRY_RUN, FileArgs, empty_group_hint, warnings_text};
 use crate::cli::client::CommandContext;
 use crate::cli::client::args::{LimitArgs, VersionName, name, version_name};
 use crate::cli::client::http::Call;
@@ -115,7 +115,7 @@ pub(super) async fn delete(context: &CommandContext, args: ActionArgs) -> Result
     if args.dry_run {
         return context.show(&response, DELETE_DRY_RUN);
     }
-    // The response has no body, so JSON and YAML print nothing.
+    // The response has no body, so there is nothing to print as JSON or YAML.
     if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
@@ -150,7 +150,7 @@ fn preview_text(response: &Value) -> String {
         counted(number(response, "/matched"), "agent", "agents"),
         counted(number(response, "/would_change"), "agent", "agents"),
         String::from_iter(diffs),
-        hint(response),
+        empty_group_hint(response),
         warnings_text(response),
     )
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{hint, warnings_text};
+use super::{empty_group_hint, warnings_text};
 use crate::cli::client::text::{cell, counted, number, text_at};
 
 /// Returns the UIDs of the agents that would change.
@@ -16,8 +16,7 @@ pub(super) fn would_change(response: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Returns the command that compares two versions, if they are different versions of one
-/// configuration.
+/// Returns a hint with the `configs diff` command, if `from` and `to` are different versions of the same configuration.
 pub(super) fn diff_hint(from: &Value, to: &Value) -> Option<String> {
     let name = text_at(from, "/name")?;
     let (old, new) = (number(from, "/version"), number(to, "/version"));
@@ -47,11 +46,11 @@ pub(super) fn dry_run_text(response: &Value) -> String {
     for uid in &agents {
         text.push_str(&format!("  {uid}\n"));
     }
-    if let rest @ 1.. = count.saturating_sub(agents.len() as u64) {
-        text.push_str(&format!("  and {rest} more\n"));
+    if let unlisted @ 1.. = count.saturating_sub(agents.len() as u64) {
+        text.push_str(&format!("  and {unlisted} more\n"));
     }
     text.extend(diff_hint(&response["from"], &response["configuration"]));
-    text.push_str(&hint(response));
+    text.push_str(&empty_group_hint(response));
     text.push_str(&warnings_text(response));
     text
 }

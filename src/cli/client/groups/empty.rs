@@ -1,4 +1,4 @@
-//! Explains why a group is empty: no agent matches, or groups with higher priority take the agents.
+//! Explains why a group is empty: no agent matches, or the matching agents belong to groups with a higher priority.
 
 use serde_json::Value;
 
@@ -9,18 +9,24 @@ pub(super) fn reason(response: &Value) -> Option<String> {
     if response["matched"] != 0 || response["taken_by"].is_null() {
         return None;
     }
-    let others = items(response, "taken_by");
-    if others.is_empty() {
+    let other_groups = items(response, "taken_by");
+    if other_groups.is_empty() {
         let reason = "no agent has these labels yet; agents get the configuration when they connect with them";
         return Some(reason.to_owned());
     }
-    let groups: Vec<String> = others.iter().map(|other| cell(other, "/name")).collect();
+    let groups: Vec<String> = other_groups
+        .iter()
+        .map(|other| cell(other, "/name"))
+        .collect();
     let (have, noun) = if groups.len() == 1 {
         ("has", "group")
     } else {
         ("have", "groups")
     };
-    let count = others.iter().map(|other| number(other, "/agents")).sum();
+    let count = other_groups
+        .iter()
+        .map(|other| number(other, "/agents"))
+        .sum();
     let (agents, them, members) = match count {
         1_u64 => ("1 agent matches".to_owned(), "it", "it a member"),
         count => (format!("{count} agents match"), "them", "them members"),
@@ -39,12 +45,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_groups_that_have_the_agents_are_named() {
+    fn hint_names_the_groups_with_higher_priority() {
         let text = |groups: &[&str]| {
-            let others = groups.iter().map(|name| json!({"name": name, "agents": 2}));
-            let others: Vec<_> = others.collect();
-            reason(&json!({"name": "prod", "matched": 0, "taken_by": others}))
-                .expect("an empty group has a hint")
+            let other_groups = groups.iter().map(|name| json!({"name": name, "agents": 2}));
+            let other_groups: Vec<_> = other_groups.collect();
+            reason(&json!({"name": "prod", "matched": 0, "taken_by": other_groups}))
+                .expect("an empty group should have a hint")
         };
         assert_eq!(
             text(&["everyone"]),

@@ -10,10 +10,11 @@ struct TestCli {
     command: GroupsCommand,
 }
 
-fn parse(words: &[&str]) -> Result<Value, String> {
-    let words = [&["groups", "put", "g"], words].concat();
-    let parse = TestCli::try_parse_from(words).map_err(|error| error.to_string())?;
-    let GroupsCommand::Put(args) = parse.command else {
+/// Parses the options of `groups put` and returns the request body.
+fn parse(options: &[&str]) -> Result<Value, String> {
+    let options = [&["groups", "put", "g"], options].concat();
+    let cli = TestCli::try_parse_from(options).map_err(|error| error.to_string())?;
+    let GroupsCommand::Put(args) = cli.command else {
         panic!("expected `groups put`");
     };
     request_body(&args).map_err(|error| error.to_string())
@@ -77,7 +78,7 @@ fn group() -> Value {
 }
 
 #[test]
-fn put_says_how_many_agents_match_and_change() {
+fn put_reports_how_many_agents_match_and_change() {
     assert_eq!(
         put_text(&group(), "created"),
         "prod created: env=prod\n\
@@ -159,7 +160,7 @@ fn dry_run_names_the_command_that_compares_the_versions() {
 }
 
 #[test]
-fn a_version_is_not_taken_for_the_configuration_file_of_the_node() {
+fn version_is_rejected_as_node_config_file() {
     assert!(
         node_config_file("edge@6")
             .unwrap_err()

@@ -9,14 +9,14 @@ use crate::view::redact;
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct VariableArgs {
     /// Set a value for `${ampora:NAME}`, keeping the others; it is rolled out like a new version
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     var: Vec<(String, String)>,
     /// Remove a variable
     #[arg(long, value_name = "NAME")]
     unset_var: Vec<String>,
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

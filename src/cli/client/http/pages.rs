@@ -8,12 +8,13 @@ use super::{Call, Client, ClientError};
 /// The largest page size that the REST API allows.
 const PAGE_ITEMS: u32 = 1000;
 
-/// Maximum number of pages per list. Without it, another region could return continuation tokens forever.
+/// Maximum number of pages per list. Without this limit, another cluster could return continuation tokens forever.
 const PAGES_MAX: usize = 10_000;
 
 impl Client {
-    /// Fetches a page. Retries a page after the first if a region did not respond and the list would end there.
-    async fn page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
+    /// Fetches one page. If a later page (`is_continued`) ends the list while a region has not responded, retries it so
+    /// that the list is not cut short.
+    async fn fetch_page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
         for _ in 0..super::RETRIES_MAX {
             let page = self.get(call.clone()).await?;
             if !is_continued || page["continue"].is_string() || page["incomplete"][0].is_null() {
@@ -32,7 +33,7 @@ impl Client {
         limit: Option<u32>,
     ) -> Result<Value, ClientError> {
         let mut items: Vec<Value> = Vec::new();
-        let mut token: Option<String> = None;
+        let mut continue_token: Option<String> = None;
         let mut is_complete = true;
         for _ in 0..PAGES_MAX {
             let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
@@ -42,8 +43,8 @@ impl Client {
             let page = call
                 .clone()
                 .with("limit", Some(page_size))
-                .with("continue", token.as_ref());
-            let mut response = self.page(page, token.is_some()).await?;
+                .with("continue", continue_token.as_ref());
+            let mut response = self.fetch_page(page, continue_token.is_some()).await?;
             let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
                 return Err(self.invalid_list(format!("the list has no `{field}`")));
             };
@@ -55,9 +56,10 @@ impl Client {
             match next {
                 // A page can be empty if the node reached its scan limit.
                 Some(next)
-                    if !is_limit_reached && (!is_empty || token.as_deref() != Some(next)) =>
+                    if !is_limit_reached
+                        && (!is_empty || continue_token.as_deref() != Some(next)) =>
                 {
-                    token = Some(next.to_owned());
+                    continue_token = Some(next.to_owned());
                 }
                 Some(_) | None => {
                     response[field] = Value::Array(items);

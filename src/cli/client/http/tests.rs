@@ -65,7 +65,7 @@ impl ScriptedServer {
         self.requests.lock().iter().map(header_value).collect()
     }
 
-    fn first_lines(&self) -> Vec<String> {
+    fn request_lines(&self) -> Vec<String> {
         let requests = self.requests.lock();
         let lines = requests.iter().filter_map(|request| request.lines().next());
         lines.map(str::to_owned).collect()
@@ -110,7 +110,7 @@ fn found_token() -> TokenLookup {
     }
 }
 
-fn code_of(result: Result<RestResponse, ClientError>) -> String {
+fn expect_problem_code(result: Result<RestResponse, ClientError>) -> String {
     match result {
         Err(ClientError::Refused(problem)) => problem.code,
         other => panic!("{other:?}"),
@@ -127,7 +127,7 @@ async fn retries_send_the_same_idempotency_key_and_token() {
     let result = client.call(call.clone()).await.unwrap();
     assert_eq!(result.body, json!({"done": true}));
     assert_eq!(
-        node.first_lines(),
+        node.request_lines(),
         ["PUT /behind/api/v1/groups/a%20b%2Fc HTTP/1.1"; 3]
     );
     let keys = node.headers("idempotency-key");
@@ -153,8 +153,8 @@ async fn retries_are_limited_and_require_a_retryable_error() {
         .client(found_token())
         .call(Call::get(&["agents"]))
         .await;
-    assert_eq!(code_of(result), "overloaded");
-    assert_eq!(node.first_lines().len(), 3);
+    assert_eq!(expect_problem_code(result), "overloaded");
+    assert_eq!(node.request_lines().len(), 3);
     assert_eq!(node.headers("idempotency-key"), [None, None, None]);
 
     for final_error in [
@@ -164,8 +164,8 @@ async fn retries_are_limited_and_require_a_retryable_error() {
     ] {
         let node = ScriptedServer::start(vec![final_error, ok(&json!({}))]).await;
         let call = Call::new(Method::POST, &["dispatches"]);
-        code_of(node.client(found_token()).call(call).await);
-        assert_eq!(node.first_lines().len(), 1);
+        expect_problem_code(node.client(found_token()).call(call).await);
+        assert_eq!(node.request_lines().len(), 1);
     }
 }
 
@@ -179,13 +179,13 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
     let node = ScriptedServer::start(pages()).await;
     let call = Call::get(&["agents"]).with("q", Some("a&b"));
     let client = node.client(found_token());
-    let all = client.pages(call.clone(), "items", None).await.unwrap();
+    let merged = client.pages(call.clone(), "items", None).await.unwrap();
     assert_eq!(
-        all,
+        merged,
         json!({"items": [1, 2, 3], "continue": null, "applied_index": 7})
     );
     assert_eq!(
-        node.first_lines(),
+        node.request_lines(),
         [
             "GET /behind/api/v1/agents?q=a%26b&limit=1000 HTTP/1.1",
             "GET /behind/api/v1/agents?q=a%26b&limit=1000&continue=t1 HTTP/1.1",
@@ -199,7 +199,7 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
         limited,
         json!({"items": [1, 2, 3], "continue": "t2", "applied_index": 7})
     );
-    assert!(node.first_lines()[1].contains("limit=1&continue=t1"));
+    assert!(node.request_lines()[1].contains("limit=1&continue=t1"));
 
     let node = ScriptedServer::start(vec![ok(&json!({"other": []}))]).await;
     let result = node.client(found_token()).pages(call, "items", None).await;
@@ -210,7 +210,7 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
 }
 
 #[tokio::test]
-async fn missing_token_is_told_apart_from_a_refused_one() {
+async fn missing_and_rejected_tokens_give_different_errors() {
     let refused = || problem(401, "unauthenticated", false, "no");
     let node = ScriptedServer::start(vec![refused(), refused()]).await;
     let searched = vec!["AMPORA_TOKEN is not set".to_owned()];
@@ -235,12 +235,12 @@ async fn missing_token_is_told_apart_from_a_refused_one() {
 
 #[tokio::test]
 async fn responses_of_other_servers_are_rejected() {
-    let elsewhere = "location: http://127.0.0.1:1/\r\n";
+    let redirect_header = "location: http://127.0.0.1:1/\r\n";
     for foreign_response in [
         response(200, "content-type: text/html\r\n", "<html>"),
         response(404, "content-type: text/html\r\n", "<html>"),
         response(404, "content-type: application/json\r\n", "{}"),
-        response(302, elsewhere, ""),
+        response(302, redirect_header, ""),
     ] {
         let node = ScriptedServer::start(vec![foreign_response]).await;
         let result = node
@@ -261,7 +261,7 @@ async fn responses_of_other_servers_are_rejected() {
 }
 
 #[tokio::test]
-async fn probe_returns_failed_reports_and_none_without_an_endpoint() {
+async fn probe_returns_a_failing_report_or_none_if_not_found() {
     let report = json!({"status": "failed", "parts": {}});
     let media = "content-type: application/json\r\n";
     let responses = vec![
@@ -273,7 +273,7 @@ async fn probe_returns_failed_reports_and_none_without_an_endpoint() {
     let probe = client.probe(&["health", "ready"]).await.unwrap().unwrap();
     assert_eq!((probe.status.as_u16(), probe.body), (503, report));
     assert!(client.probe(&["health", "ready"]).await.unwrap().is_none());
-    assert_eq!(node.first_lines()[0], "GET /behind/health/ready HTTP/1.1");
+    assert_eq!(node.request_lines()[0], "GET /behind/health/ready HTTP/1.1");
 }
 
 #[tokio::test]

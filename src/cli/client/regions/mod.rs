@@ -1,4 +1,6 @@
-//! `ampora regions`: connects this cluster with others.
+//! `ampora regions`: connects this cluster with other clusters.
+//!
+//! A region is another cluster that this one may call. An invitation allows another cluster to call this one.
 
 pub(super) mod scope;
 
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 use super::args::WatchArgs;
 use super::error::ClientError;
 use super::http::{Body, Call};
-use super::output::{Renderers, note};
+use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, cell, items, table, text_at};
 use super::times::seconds;
 use super::{CommandContext, watch};
@@ -21,7 +23,7 @@ use crate::cli::CliError;
 use crate::config::check_cluster_name;
 
 /// The maximum size of a token file.
-const TOKEN_BYTES_MAX: u64 = 8192;
+const TOKEN_FILE_BYTES_MAX: u64 = 8192;
 
 /// The subcommands of `ampora regions`.
 #[derive(Debug, Subcommand)]
@@ -88,8 +90,11 @@ fn names(list: &Value) -> Vec<String> {
 }
 
 const INVITED: Renderers = Renderers {
-    text: |invited, _| {
-        let (expiry, command) = (cell(invited, "/expires_at"), cell(invited, "/command"));
+    text: |invitation, _| {
+        let (expiry, command) = (
+            cell(invitation, "/expires_at"),
+            cell(invitation, "/command"),
+        );
         let name_hint = if command.contains(" NAME ") {
             "\nReplace NAME with a name for this cluster.\n"
         } else {
@@ -99,7 +104,7 @@ const INVITED: Renderers = Renderers {
             "Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}"
         )
     },
-    names: |invited| vec![cell(invited, "/token")],
+    names: |invitation| vec![cell(invitation, "/token")],
 };
 
 const ADDED: Renderers = Renderers {
@@ -137,7 +142,7 @@ pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Re
         RegionsCommand::List(args) => {
             let events = Call::get(&["events"]).with("kinds", Some("region.*"));
             let fetch = async || context.client.get(Call::get(&["regions"])).await;
-            watch::show_on(
+            watch::show_on_events(
                 context,
                 args,
                 events,
@@ -174,32 +179,32 @@ async fn invite(context: &CommandContext, args: InviteArgs) -> Result<(), CliErr
         "max_affected": args.max_affected,
         "ttl_seconds": args.ttl,
     });
-    let invited = context
+    let invitation = context
         .client
         .get(Call::new(Method::POST, &["regions", "invitations"]).body(Body::Json(body)))
         .await?;
-    if invited["token"].is_null() {
+    if invitation["token"].is_null() {
         return Err(CliError::Failed(
             "the answer with the token was lost: invite the cluster again".to_owned(),
         ));
     }
-    let address = cell(&invited, "/addresses/0");
+    let address = cell(&invitation, "/addresses/0");
     if address
         .parse()
         .is_ok_and(|address: SocketAddr| address.ip().is_loopback())
     {
-        note(&format!(
+        print_note(&format!(
             "note: only this machine can reach {address}; for a cluster elsewhere, set `peer.listen`"
         ));
     }
-    context.show(&invited, INVITED)
+    context.show(&invitation, INVITED)
 }
 
 fn read_token(path: &Path) -> io::Result<String> {
     if path == Path::new("-") {
-        return io::read_to_string(io::stdin().take(TOKEN_BYTES_MAX));
+        return io::read_to_string(io::stdin().take(TOKEN_FILE_BYTES_MAX));
     }
-    io::read_to_string(std::fs::File::open(path)?.take(TOKEN_BYTES_MAX))
+    io::read_to_string(std::fs::File::open(path)?.take(TOKEN_FILE_BYTES_MAX))
 }
 
 async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Result<(), CliError> {

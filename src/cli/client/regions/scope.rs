@@ -1,4 +1,5 @@
-//! Implements `--region` and formats responses that combine several clusters.
+//! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
+//! responses that combine several clusters.
 
 use serde_json::Value;
 
@@ -8,7 +9,7 @@ use crate::cli::client::http::Call;
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{card, cell, items, number, table};
 
-/// The view of `ampora status --region`.
+/// The renderers of `ampora status --region`.
 pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
     text: |summary, _| {
         let counts = |field: &str, keys: &[&str]| {
@@ -34,7 +35,7 @@ pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
                 format!("{}: {}", cell(concern, "/region"), cell(concern, "/text")),
             )
         }));
-        card(&lines) + &missing(summary)
+        card(&lines) + &missing_regions_text(summary)
     },
     names: |summary| vec![cell(summary, "/cluster/name")],
 };
@@ -58,7 +59,7 @@ impl CommandContext {
 }
 
 /// Returns one line for each region whose data is missing from a response.
-pub(in crate::cli::client) fn missing(response: &Value) -> String {
+pub(in crate::cli::client) fn missing_regions_text(response: &Value) -> String {
     let lines = items(response, "incomplete").iter().map(|missing| {
         let [region, since, reason] =
             ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
@@ -80,5 +81,5 @@ pub(in crate::cli::client) fn list_table(
     for (row, item) in rows.iter_mut().zip(items(list, "items")) {
         row.insert(0, cell(item, "/region"));
     }
-    table(&[&["CLUSTER"], head].concat(), rows, "nothing found") + &missing(list)
+    table(&[&["CLUSTER"], head].concat(), rows, "nothing found") + &missing_regions_text(list)
 }

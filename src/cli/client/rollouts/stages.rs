@@ -11,8 +11,8 @@ const BAR_WIDTH: u64 = 10;
 /// Maximum number of example agents that a preview lists for each stage.
 const EXAMPLES_MAX: usize = 3;
 
-/// Returns the number and name of a stage, and the agents that it covers.
-fn heading(position: usize, stage: &Value) -> Vec<String> {
+/// Returns the first two cells of a stage's row: its number and name, and its selector or percentage.
+fn leading_cells(position: usize, stage: &Value) -> Vec<String> {
     let name = text_at(stage, "/name")
         .map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
     let covers =
@@ -20,7 +20,8 @@ fn heading(position: usize, stage: &Value) -> Vec<String> {
     vec![name, covers]
 }
 
-/// Returns the lines about the change window and the gates of the current stage.
+/// Returns the lines for the change window (the times at which the rollout may proceed) and for the gates (the failure
+/// limits) of the current stage.
 pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let window = &rollout["window"];
@@ -53,7 +54,7 @@ pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
 }
 
 /// Formats the progress of all stages, if there are any.
-pub(super) fn progress(rollout: &Value) -> String {
+pub(super) fn progress_table(rollout: &Value) -> String {
     let rows = (1..)
         .zip(items(rollout, "stages"))
         .map(|(position, stage)| {
@@ -68,7 +69,7 @@ pub(super) fn progress(rollout: &Value) -> String {
                 cell(stage, "/unhealthy"),
                 cell(stage, "/silent"),
             ];
-            let mut row = heading(position, stage);
+            let mut row = leading_cells(position, stage);
             row.push(cell(stage, "/state"));
             row.extend(counts.map(|count| {
                 if stage["state"] == "pending" {
@@ -79,7 +80,7 @@ pub(super) fn progress(rollout: &Value) -> String {
             }));
             row
         });
-    section(
+    optional_table(
         &[
             "STAGE",
             "COVERS",
@@ -94,13 +95,13 @@ pub(super) fn progress(rollout: &Value) -> String {
 }
 
 /// Formats the response to a dry run.
-pub(super) fn preview(response: &Value) -> String {
+pub(super) fn preview_text(response: &Value) -> String {
     let rows = (1..)
         .zip(items(response, "stages"))
         .map(|(position, stage)| {
             let examples = items(stage, "examples").iter().take(EXAMPLES_MAX);
             let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
-            let mut row = heading(position, stage);
+            let mut row = leading_cells(position, stage);
             row.extend([
                 cell(stage, "/agents"),
                 cell(stage, "/disconnected"),
@@ -125,11 +126,12 @@ pub(super) fn preview(response: &Value) -> String {
         cell(response, "/group"),
         version(response, "/to"),
         text_at(response, "/starts_at").unwrap_or_else(|| "now".to_owned()),
-        section(&head, rows.collect())
+        optional_table(&head, rows.collect())
     )
 }
 
-fn section(head: &[&str], rows: Vec<Vec<String>>) -> String {
+/// Formats a table after a blank line, or returns an empty string if there are no rows.
+fn optional_table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     if rows.is_empty() {
         String::new()
     } else {

@@ -1,4 +1,4 @@
-//! `ampora rollouts start`.
+//! `ampora rollouts start`: starts or previews a rollout, with stages from the options or from a plan file.
 
 use std::path::PathBuf;
 
@@ -50,7 +50,7 @@ pub struct StartArgs {
 }
 
 const PREVIEW: Renderers = Renderers {
-    text: |response, _| stages::preview(response),
+    text: |response, _| stages::preview_text(response),
     names: |response| {
         let uids = items(response, "stages")
             .iter()
@@ -61,7 +61,8 @@ const PREVIEW: Renderers = Renderers {
 
 pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(), CliError> {
     let mut body = match &args.plan {
-        // An empty file must not select the group's pace, which may be all at once.
+        // Always send `stages`. Without that field the node uses the group's pace, so an empty plan file could change
+        // all agents at once.
         Some(path) => {
             let mut plan: Map<String, Value> = read_yaml(path, "a plan")?;
             plan.retain(|_, value| !value.is_null());

@@ -1,4 +1,4 @@
-//! Golden bytes of calls and responses.
+//! Checks that the encoding of calls and responses between nodes does not change.
 
 use ampora_raft::ids::Fence;
 use ampora_storage::codec::{EnvelopeKind, encode_message};
@@ -16,15 +16,15 @@ fn position() -> Position {
     }
 }
 
-fn calls() -> [PeerCall; 10] {
-    let raft = serde_json::from_value(json!("ReadIndex")).expect("a request");
+fn sample_calls() -> [PeerCall; 10] {
+    let raft = serde_json::from_value(json!("ReadIndex")).expect("the request should parse");
     let hello = Hello {
         version: "1.2".into(),
         level: 2,
         cluster_id: Some(3),
         node: None,
     };
-    let redeem = LegacyJoinRequest {
+    let legacy_join = LegacyJoinRequest {
         secret: [1; 32],
         peer_address: "a:1".into(),
         name: "n".into(),
@@ -50,7 +50,7 @@ fn calls() -> [PeerCall; 10] {
     [
         PeerCall::Raft(raft),
         PeerCall::Hello(hello),
-        PeerCall::Redeem(redeem),
+        PeerCall::Redeem(legacy_join),
         PeerCall::Exchange(exchange),
         PeerCall::LastSeen(vec![InstanceUid::from_u128(5)]),
         PeerCall::Body(BodyHash([7; 32])),
@@ -75,8 +75,9 @@ fn usage() -> NodeUsage {
     }
 }
 
-fn answers() -> [PeerAnswer; 18] {
-    let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("a response");
+fn sample_answers() -> [PeerAnswer; 18] {
+    let raft =
+        serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("the response should parse");
     let hello = Hello {
         version: "1.2".into(),
         level: 2,
@@ -141,18 +142,19 @@ fn answers() -> [PeerAnswer; 18] {
     ]
 }
 
-fn body(kind: EnvelopeKind, value: &impl Serialize) -> String {
-    let bytes = encode_message(kind, value).expect("the message fits");
-    // Strip the envelope.
+fn encode_as_hex(kind: EnvelopeKind, value: &impl Serialize) -> String {
+    let bytes = encode_message(kind, value).expect("the message should be encoded");
+    // Strip the envelope: a header of 9 bytes and a trailer of 4 bytes.
     hex::encode(&bytes[9..bytes.len() - 4])
 }
 
-/// Different versions communicate during an upgrade, so add lines but never change one.
+/// Nodes of different versions communicate during an upgrade. Add entries to `CALLS` and `ANSWERS`, but never change an
+/// existing entry.
 #[test]
 fn the_encoding_of_calls_and_responses_is_stable() {
-    let calls = calls().map(|call| body(EnvelopeKind::PeerCall, &call));
+    let calls = sample_calls().map(|call| encode_as_hex(EnvelopeKind::PeerCall, &call));
     assert_eq!(calls, CALLS.map(str::to_owned));
-    let answers = answers().map(|answer| body(EnvelopeKind::PeerAnswer, &answer));
+    let answers = sample_answers().map(|answer| encode_as_hex(EnvelopeKind::PeerAnswer, &answer));
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 
@@ -191,6 +193,6 @@ const ANSWERS: [&str; 18] = [
 
 #[test]
 fn debug_output_omits_the_secret() {
-    let [_, _, redeem, ..] = calls();
-    assert!(!format!("{redeem:?}").contains("secret"));
+    let [_, _, legacy_join, ..] = sample_calls();
+    assert!(!format!("{legacy_join:?}").contains("secret"));
 }

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::super::testing::{LONG, known, node, pair};
+use super::super::testing::{LONG, address_map, connected_pair, node};
 use super::super::*;
 use super::kind;
 use crate::cluster::peer::frames::{self, FRAME_BYTES_MAX, FrameKind};
@@ -27,7 +27,7 @@ use crate::tasks::Tasks;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ResponseFault {
     None,
-    /// Another call is answered.
+    /// The response has the number of a different call.
     WrongNumber,
     /// The announced length exceeds the limit.
     Oversize,
@@ -58,9 +58,11 @@ impl Drop for Impostor {
 }
 
 impl Impostor {
-    async fn with(settings: ServerConfig) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound");
+    async fn start(settings: ServerConfig) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port should be free");
+        let address = listener.local_addr().expect("the socket should be bound");
         let (fault, connections) = (
             Arc::new(Mutex::new(ResponseFault::None)),
             Arc::new(AtomicUsize::new(0)),
@@ -117,21 +119,23 @@ impl ResponseFault {
             headers: vec![],
             body: "poll".into(),
         });
-        let answer = encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("small");
-        let other =
-            encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).expect("small");
+        let answer =
+            encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("the frame should fit");
+        let wrong_type = encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None))
+            .expect("the frame should fit");
         let (number, kind, body) = match self {
             Self::WrongNumber => (number + 1, FrameKind::Answer, answer),
             Self::Call => (number, FrameKind::Call, answer),
             Self::Garbage => (number, FrameKind::Answer, b"garbage".to_vec()),
-            Self::WrongType => (number, FrameKind::Answer, other),
+            Self::WrongType => (number, FrameKind::Answer, wrong_type),
             Self::None | Self::Truncated | Self::Oversize | Self::BadKind => {
                 (number, FrameKind::Answer, answer)
             }
         };
         let mut frame = Vec::new();
         let written = frames::write(&mut frame, number, Duration::ZERO, kind, &body).await;
-        written.expect("small");
+        written.expect("the frame should fit");
+        // Byte 0 of the header is the start of the length, and byte 16 is the frame kind.
         match self {
             Self::Oversize => frame[0] = 0xff,
             Self::BadKind => frame[16] = 0xff,
@@ -144,11 +148,13 @@ impl ResponseFault {
 
 #[tokio::test]
 async fn an_invalid_response_fails_only_its_call() {
-    let (one, two) = pair().await;
-    let settings = server_settings(&two.key, two.trust.clone()).expect("settings");
-    let impostor = Impostor::with(settings).await;
-    one.book.set(known([(two.id, two.known(impostor.address))]));
-    for (fault, costs_connection) in [
+    let (one, two) = connected_pair().await;
+    let settings =
+        server_settings(&two.key, two.trust.clone()).expect("the TLS settings should be valid");
+    let impostor = Impostor::start(settings).await;
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(impostor.address))]));
+    for (fault, closes_connection) in [
         (ResponseFault::WrongNumber, true),
         (ResponseFault::Oversize, true),
         (ResponseFault::BadKind, true),
@@ -158,27 +164,31 @@ async fn an_invalid_response_fails_only_its_call() {
         (ResponseFault::WrongType, false),
     ] {
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll").await.expect("answered");
+        one.poll(&two, "poll")
+            .await
+            .expect("the call should succeed");
         let before = impostor.connections.load(Ordering::Relaxed);
         *impostor.fault.lock() = fault;
-        let failed = kind(one.poll(&two, "poll").await);
+        let error_kind = kind(one.poll(&two, "poll").await);
         assert!(
             !matches!(
-                failed,
+                error_kind,
                 io::ErrorKind::TimedOut | io::ErrorKind::NotConnected
             ),
-            "{fault:?}: {failed}"
+            "{fault:?}: {error_kind}"
         );
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll").await.expect("answered again");
+        one.poll(&two, "poll")
+            .await
+            .expect("the next call should succeed");
         let reconnects = impostor.connections.load(Ordering::Relaxed) - before;
-        assert_eq!(reconnects, usize::from(costs_connection), "{fault:?}");
+        assert_eq!(reconnects, usize::from(closes_connection), "{fault:?}");
     }
 }
 
 #[tokio::test]
 async fn a_certificate_without_its_private_key_is_rejected() {
-    let (one, two) = pair().await;
+    let (one, two) = connected_pair().await;
     let thief = node(3).await;
     let forged = CertifiedKey::new(
         two.key.certified().cert.clone(),
@@ -187,21 +197,22 @@ async fn a_certificate_without_its_private_key_is_rejected() {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("a version")
+        .expect("TLS 1.3 should be supported")
         .with_client_cert_verifier(WebPkiClientVerifier::no_client_auth())
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(forged)));
     settings.alpn_protocols = vec![b"ampora-peer/1".to_vec()];
-    let impostor = Impostor::with(settings).await;
-    one.book.set(known([(two.id, two.known(impostor.address))]));
+    let impostor = Impostor::start(settings).await;
+    one.book
+        .set(address_map([(two.id, two.endpoint_at(impostor.address))]));
     let refused = one.poll(&two, "poll").await;
     assert_eq!(kind(refused), io::ErrorKind::NotConnected);
     let address = impostor.address.to_string();
     let keys = [two.key.key_hash()];
-    let bearer = NodeKey::from_join_secret(&[3; 32]).expect("a key");
+    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("the key should be created");
     let joining = join(
         &address,
         &keys,
-        &bearer,
+        &token_key,
         &one.key,
         super::join_request(),
         LONG,

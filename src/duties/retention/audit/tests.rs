@@ -1,4 +1,4 @@
-//! Tests of audit retention and deadline time across restarts.
+//! Tests of audit retention and deadlines across restarts. Deadlines use a clock that includes the cluster's downtime.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -50,8 +50,9 @@ impl Clock for SettableClock {
 /// Starts the log on `kv` at the given wall time and records the downtime.
 async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
+        .expect("the row store should start");
     let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
     let clock = Arc::new(SettableClock::default());
     clock.wall_ms.store(wall_ms, Ordering::Relaxed);
@@ -64,17 +65,17 @@ async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
         Arc::new(NullSink),
         Arc::new(NullSink),
     );
-    let consensus = started.await.expect("starts");
+    let consensus = started.await.expect("consensus should start");
     let correction_ms = consensus
         .clocks()
         .await
         .correction_ms
-        .expect("one clock is a majority");
-    let note = consensus.clock_note(true, correction_ms);
-    let begun = consensus
+        .expect("a single node should agree with its own clock");
+    let note = consensus.clock_proposal(true, correction_ms);
+    let committed = consensus
         .propose(crate::cluster::origin::of_node(NODE), note)
         .await;
-    begun.expect("the downtime is in the log");
+    committed.expect("the downtime should be committed");
     consensus
 }
 
@@ -90,7 +91,7 @@ async fn change_group(consensus: &Consensus, priority: i32) {
     });
     let origin = origin::of_node(NODE);
     let committed = consensus.propose(origin, put.by_operator("".into())).await;
-    let outcome = committed.expect("committed").outcome;
+    let outcome = committed.expect("the change should be committed").outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
 
@@ -99,7 +100,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -108,7 +109,9 @@ async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
     for read in consensus.read_audit(head.first..=head.last).await {
-        let record = read.expect("readable").expect("the record exists");
+        let record = read
+            .expect("the record should be readable")
+            .expect("the record should exist");
         assert!(previous.is_none_or(|hash| hash == record.previous));
         assert_eq!(record.hash, record.digest());
         previous = Some(record.hash);
@@ -136,7 +139,7 @@ async fn trim(
 const WALL_MS: u64 = 1_700_000_000_000;
 
 #[test]
-fn old_records_are_dropped_and_the_chain_of_the_others_stays_whole_over_restarts() {
+fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
     run(async {
         let kv = CrashKv::default();
         let days = |days| WALL_MS + days * DAY_MS;
@@ -152,23 +155,25 @@ fn old_records_are_dropped_and_the_chain_of_the_others_stays_whole_over_restarts
         assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&second).await, (1, 301));
         second.shutdown().await;
+        // The first 300 records have now expired. One step removes at most 256 of them.
         let third = start(&kv, days(40)).await;
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(true));
         assert_eq!(verify_chain(&third).await, (257, 301));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&third).await, (301, 301));
-        let gone = third.read_audit(1..=300).await;
+        let removed = third.read_audit(1..=300).await;
         assert!(
-            gone.into_iter()
-                .all(|read| read.expect("readable").is_none())
+            removed
+                .into_iter()
+                .all(|read| read.expect("the record should be readable").is_none())
         );
         third.shutdown().await;
     });
 }
 
 #[test]
-fn the_time_that_a_node_was_off_counts_for_deadlines() {
+fn downtime_counts_toward_deadlines() {
     run(async {
         let kv = CrashKv::default();
         let hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;

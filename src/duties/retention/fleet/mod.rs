@@ -1,5 +1,6 @@
-//! Removes expired data from the fleet. This duty proposes candidates, and `apply` makes the final
-//! decision.
+//! Removes expired data from the fleet (the replicated state).
+//!
+//! This duty only proposes candidates. `Fleet::apply` decides whether they are removed when it applies the log entry.
 //!
 //! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 
@@ -19,7 +20,7 @@ use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
 use crate::telemetry::history::DropReason;
 
-/// The pause between proposals, which gives operators and agents priority.
+/// The pause between proposals, so that proposals from operators and agents take priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
@@ -29,12 +30,12 @@ pub(crate) async fn perform(lease: LeaseGuard, rules: RetentionRules, exported: 
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        pass(&lease, &mut planner).await;
+        run_pass(&lease, &mut planner).await;
     }
 }
 
 /// Scans the whole fleet once. A failed proposal ends the pass, and the next one starts over.
-async fn pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
+async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
     let consensus = &lease.server().consensus;
     planner.begin();
     loop {
@@ -52,7 +53,7 @@ async fn pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
             return;
         };
         let after = consensus.view();
-        DropReason::Overdue.count(planner.overdue(&view.fleet, &after.fleet, &removal));
+        DropReason::Overdue.count(planner.unexported_removals(&view.fleet, &after.fleet, &removal));
         planner.record_applied(removal, more);
         tokio::time::sleep(ENTRY_PAUSE).await;
     }
@@ -60,7 +61,7 @@ async fn pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
 
 /// Submits a proposal. Returns whether it must be repeated, or `None` if it failed.
 async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
-    let what = name(&removal);
+    let what = removal_label(&removal);
     let server = lease.server();
     let before = server.consensus.view();
     let proposal = Proposal::Retention(removal.clone());
@@ -83,7 +84,7 @@ async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
     }
 }
 
-fn name(removal: &Retention) -> &'static str {
+fn removal_label(removal: &Retention) -> &'static str {
     match removal {
         Retention::ForgetAgents { .. } => "agents",
         Retention::TrimVersions { .. } => "versions",

@@ -1,4 +1,4 @@
-//! The pure retention planner: computes the next proposal from the fleet and its time.
+//! Decides which expired data to remove next, from the replicated state and the current time. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use crate::duties::retention::exported::ExportProgress;
 const SCANNED_MAX: usize = 4_096;
 
 /// The default retention of disconnected agents: one week.
-const FORGET_DEFAULT_MS: u64 = 604_800_000;
+const AGENT_RETENTION_DEFAULT_MS: u64 = 604_800_000;
 
-/// The maximum retention of agents without a configuration or label.
-const BARE_MAX_MS: u64 = 86_400_000;
+/// The maximum retention of bare agents, which have neither a configuration nor a label: one day.
+const BARE_AGENT_RETENTION_MAX_MS: u64 = 86_400_000;
 
 /// The time, in addition to the liveness TTL, that the agents of a dead node get to reconnect.
 const RECONNECT_GRACE_MS: u64 = 30_000;
 
 /// The minimum retention of an upload that no version uses.
-const STAGED_KEPT_MS: u64 = 3_600_000;
+const UPLOAD_RETENTION_MS: u64 = 3_600_000;
 
-/// Above this many dispatches, expired ones no longer wait for their export to Postgres.
+/// Above this many dispatches, expired dispatches are removed even if they have not been exported to Postgres.
 const DISPATCHES_WAITING_MAX: usize = DISPATCHES_MAX / 2;
 
 /// The configured retention rules.
@@ -44,9 +44,9 @@ impl RetentionRules {
     pub(crate) fn new(forget_after: Option<Duration>, ttl: Duration) -> Self {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let forget = match forget_after.map(ms) {
-            None => Some((FORGET_DEFAULT_MS, BARE_MAX_MS)),
+            None => Some((AGENT_RETENTION_DEFAULT_MS, BARE_AGENT_RETENTION_MAX_MS)),
             Some(0) => None,
-            Some(after_ms) => Some((after_ms, after_ms.min(BARE_MAX_MS))),
+            Some(after_ms) => Some((after_ms, after_ms.min(BARE_AGENT_RETENTION_MAX_MS))),
         };
         Self {
             forget,
@@ -85,8 +85,8 @@ enum PassStage {
     /// Scanning the configurations after this name.
     Versions(Option<String>),
     Dispatches,
-    Keys,
-    Staged,
+    IdempotencyKeys,
+    Uploads,
     Over,
 }
 
@@ -95,10 +95,11 @@ enum PassStage {
 pub(super) struct RetentionPlanner {
     rules: RetentionRules,
     exported: ExportProgress,
-    /// Ended epochs that still have sessions, with the time at which each was first seen. The number of agents
-    /// bounds its size.
+    /// The node epochs that have ended but still have agent sessions, with the time at which each was first noticed.
+    ///
+    /// A node starts a new epoch whenever it registers. The map has at most one entry per agent.
     ended_epochs: BTreeMap<(NodeId, Epoch), u64>,
-    /// The same map from the previous pass.
+    /// The value of `ended_epochs` at the end of the previous pass.
     previous_epochs: BTreeMap<(NodeId, Epoch), u64>,
     stage: PassStage,
     /// A proposal to repeat because it reached the row limit of an entry.
@@ -134,15 +135,20 @@ impl RetentionPlanner {
 
     /// Counts the finished deliveries that a proposal removed before they were known to be
     /// exported.
-    pub(super) fn overdue(&self, before: &Fleet, after: &Fleet, removal: &Retention) -> u64 {
+    pub(super) fn unexported_removals(
+        &self,
+        before: &Fleet,
+        after: &Fleet,
+        removal: &Retention,
+    ) -> u64 {
         let Retention::RetireDispatches { dispatches } = removal else {
             return 0;
         };
-        let removable = dispatches.iter().filter(|id| {
-            let is_unexported = !self.exported.has_dispatch(**id);
+        let removed = dispatches.iter().filter(|id| {
+            let is_unexported = !self.exported.may_delete_dispatch(**id);
             is_unexported && after.dispatch(**id).is_none()
         });
-        let finished = removable
+        let finished = removed
             .filter_map(|id| before.dispatch(*id))
             .map(|dispatch| {
                 let counts = &dispatch.counts;
@@ -157,52 +163,57 @@ impl RetentionPlanner {
             return RetentionStep::Propose(removal);
         }
         match std::mem::replace(&mut self.stage, PassStage::Over) {
-            PassStage::Agents(after) => self.agents(fleet, after, now_ms),
-            PassStage::Versions(after) => self.versions(fleet, after.as_deref()),
+            PassStage::Agents(after) => self.scan_agents(fleet, after, now_ms),
+            PassStage::Versions(after) => self.scan_versions(fleet, after.as_deref()),
             PassStage::Dispatches => {
-                self.stage = PassStage::Keys;
+                self.stage = PassStage::IdempotencyKeys;
                 let dispatches = self.due_dispatches(fleet, now_ms);
                 if dispatches.len() == DISPATCHES_STEP {
                     self.stage = PassStage::Dispatches;
                 }
-                propose(!dispatches.is_empty(), || Retention::RetireDispatches {
+                propose_if(!dispatches.is_empty(), || Retention::RetireDispatches {
                     dispatches,
                 })
             }
-            PassStage::Keys => {
-                self.stage = PassStage::Staged;
+            PassStage::IdempotencyKeys => {
+                self.stage = PassStage::Uploads;
                 let due = |at_ms: u64| at_ms.saturating_add(KEY_KEPT_MS) <= now_ms;
-                propose(fleet.oldest_key_ms().is_some_and(due), || {
+                propose_if(fleet.oldest_key_ms().is_some_and(due), || {
                     Retention::ExpireKeys
                 })
             }
-            PassStage::Staged => self.uploads(fleet, index, now_ms),
+            PassStage::Uploads => self.scan_uploads(fleet, index, now_ms),
             PassStage::Over => RetentionStep::Done,
         }
     }
 
-    /// Returns the next expired dispatches. Unexported ones are included only above the limit,
-    /// oldest first.
+    /// Returns the next expired dispatches. Unexported dispatches are included, oldest first, only while the fleet has
+    /// more than [`DISPATCHES_WAITING_MAX`] dispatches.
     fn due_dispatches(&self, fleet: &Fleet, now_ms: u64) -> Vec<DispatchId> {
         let mut retained: usize = 0;
-        let (mut due, mut waiting) = (Vec::new(), Vec::new());
+        let (mut due, mut unexported) = (Vec::new(), Vec::new());
         for dispatch in fleet.dispatches(None) {
             if !is_past_retention(dispatch, now_ms) {
                 retained += 1;
-            } else if self.exported.has_dispatch(dispatch.id) {
+            } else if self.exported.may_delete_dispatch(dispatch.id) {
                 due.push(dispatch.id);
             } else {
-                waiting.push(dispatch.id);
+                unexported.push(dispatch.id);
             }
         }
-        let excess = (retained + waiting.len()).saturating_sub(DISPATCHES_WAITING_MAX);
-        // `waiting` is ordered newest first.
-        due.extend(waiting.into_iter().rev().take(excess));
+        let excess = (retained + unexported.len()).saturating_sub(DISPATCHES_WAITING_MAX);
+        // `unexported` is ordered newest first.
+        due.extend(unexported.into_iter().rev().take(excess));
         due.truncate(DISPATCHES_STEP);
         due
     }
 
-    fn agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> RetentionStep {
+    fn scan_agents(
+        &mut self,
+        fleet: &Fleet,
+        after: Option<InstanceUid>,
+        now_ms: u64,
+    ) -> RetentionStep {
         self.stage = PassStage::Versions(None);
         // Even if agents are never forgotten, those of a failed node are marked as disconnected.
         let (after_ms, bare_after_ms) = self.rules.forget.unwrap_or((u64::MAX, u64::MAX));
@@ -214,38 +225,44 @@ impl RetentionPlanner {
             }
             scanned += 1;
             self.stage = PassStage::Agents(Some(record.uid));
-            let kept_ms = if is_bare(record) {
+            let retention_ms = if is_bare(record) {
                 bare_after_ms
             } else {
                 after_ms
             };
-            if self.is_due(fleet, record, kept_ms, now_ms) {
+            if self.is_expired(fleet, record, retention_ms, now_ms) {
                 agents.push(record.uid);
             }
         }
         if scanned == 0 {
             self.stage = PassStage::Versions(None);
         }
-        propose(!agents.is_empty(), || Retention::ForgetAgents {
+        propose_if(!agents.is_empty(), || Retention::ForgetAgents {
             agents,
             after_ms,
             bare_after_ms,
         })
     }
 
-    fn is_due(&mut self, fleet: &Fleet, record: &AgentRecord, kept_ms: u64, now_ms: u64) -> bool {
+    fn is_expired(
+        &mut self,
+        fleet: &Fleet,
+        record: &AgentRecord,
+        retention_ms: u64,
+        now_ms: u64,
+    ) -> bool {
         match (record.session, record.released) {
             (Some(_), _) if fleet.session_valid(record) => false,
             (Some(session), _) => {
                 self.ended_ago_ms(session, now_ms) >= self.rules.reconnect_grace_ms()
             }
-            (None, Some(released)) => released.at_ms.saturating_add(kept_ms) <= now_ms,
+            (None, Some(released)) => released.at_ms.saturating_add(retention_ms) <= now_ms,
             (None, None) => true,
         }
     }
 
-    /// Returns for how long the epoch of a session has been known to be over. The fleet does not
-    /// record that time for a restarted node.
+    /// Returns the time since this planner first noticed that the session's epoch had ended. The fleet does not record
+    /// when the epoch of a restarted node ended.
     fn ended_ago_ms(&mut self, session: Session, now_ms: u64) -> u64 {
         let node_epoch = (session.node, session.epoch);
         let before = self.previous_epochs.get(&node_epoch).copied();
@@ -256,14 +273,14 @@ impl RetentionPlanner {
         now_ms.saturating_sub(*first_ms)
     }
 
-    fn versions(&mut self, fleet: &Fleet, after: Option<&str>) -> RetentionStep {
+    fn scan_versions(&mut self, fleet: &Fleet, after: Option<&str>) -> RetentionStep {
         self.stage = PassStage::Dispatches;
         for (scanned, configuration) in fleet.configurations(after).enumerate() {
             if scanned == SCANNED_MAX {
                 return RetentionStep::Continue;
             }
             self.stage = PassStage::Versions(Some(configuration.name.to_string()));
-            if !fleet.spare_versions(configuration).is_empty() {
+            if !fleet.removable_versions(configuration).is_empty() {
                 let configuration = configuration.name.clone();
                 return RetentionStep::Propose(Retention::TrimVersions { configuration });
             }
@@ -274,18 +291,18 @@ impl RetentionPlanner {
 
     /// Finds expired uploads. They have no timestamp, so their age is inferred from their log
     /// index.
-    fn uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
+    fn scan_uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
         let Some(oldest) = fleet.oldest_staged_index() else {
             self.uploads = None;
             return RetentionStep::Continue;
         };
         match self.uploads {
-            Some((since_ms, _)) if now_ms < since_ms.saturating_add(STAGED_KEPT_MS) => {
+            Some((since_ms, _)) if now_ms < since_ms.saturating_add(UPLOAD_RETENTION_MS) => {
                 RetentionStep::Continue
             }
             Some((_, until_index)) => {
                 self.uploads = Some((now_ms, index));
-                propose(oldest <= until_index, || Retention::DropStaged {
+                propose_if(oldest <= until_index, || Retention::DropStaged {
                     until_index,
                 })
             }
@@ -297,7 +314,7 @@ impl RetentionPlanner {
     }
 }
 
-fn propose(is_due: bool, removal: impl FnOnce() -> Retention) -> RetentionStep {
+fn propose_if(is_due: bool, removal: impl FnOnce() -> Retention) -> RetentionStep {
     if is_due {
         RetentionStep::Propose(removal())
     } else {

@@ -1,4 +1,4 @@
-//! Tests that each collection stays bounded over time and that an idle fleet causes no entries.
+//! Tests that each collection stays bounded over time and that retention writes no log entries for an idle fleet.
 
 use std::time::Duration;
 
@@ -27,35 +27,35 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A fleet and its retention planner, with simulated time.
-struct World {
+struct TestFleet {
     fleet: Fleet,
     index: u64,
     now_ms: u64,
     batches: u64,
     planner: RetentionPlanner,
-    /// Entries that the duty made.
+    /// The number of log entries that the planner proposed.
     entries: usize,
     /// Deliveries removed before they were exported.
-    overdue: u64,
+    unexported_removals: u64,
 }
 
-impl World {
-    fn new(forget_after: Option<u64>) -> World {
+impl TestFleet {
+    fn new(forget_after: Option<u64>) -> TestFleet {
         let rules = RetentionRules::new(
             forget_after.map(Duration::from_secs),
             Duration::from_secs(10),
         );
-        let mut world = World {
+        let mut fixture = TestFleet {
             fleet: Fleet::default(),
             index: 0,
             now_ms: 1_000,
             batches: 0,
             planner: RetentionPlanner::new(rules, ExportProgress::default()),
             entries: 0,
-            overdue: 0,
+            unexported_removals: 0,
         };
-        world.register();
-        world
+        fixture.register();
+        fixture
     }
 
     fn register(&mut self) {
@@ -149,7 +149,7 @@ impl World {
         self.apply(Proposal::ExpireDeliveries { limit: 256 });
     }
 
-    fn stage(&mut self, n: u32) -> ConfigHash {
+    fn upload(&mut self, n: u32) -> ConfigHash {
         let mut hash = [0; 32];
         hash[..4].copy_from_slice(&n.to_be_bytes());
         self.apply(Proposal::StageBody(StageBody {
@@ -175,16 +175,18 @@ impl World {
                     let Outcome::Removed { more, .. } = outcome else {
                         panic!("{outcome:?}");
                     };
-                    self.overdue += self.planner.overdue(&before, &self.fleet, &removal);
+                    self.unexported_removals +=
+                        self.planner
+                            .unexported_removals(&before, &self.fleet, &removal);
                     self.planner.record_applied(removal, more);
                 }
             }
         }
-        panic!("a pass does not end");
+        panic!("the pass did not end within 10 000 steps");
     }
 
-    /// Advances time and runs a pass at each step.
-    fn wait(&mut self, ms: u64, step_ms: u64) {
+    /// Advances time by `ms` in steps of `step_ms`, and runs a pass after each step.
+    fn run_for(&mut self, ms: u64, step_ms: u64) {
         for _ in 0..ms / step_ms {
             self.now_ms += step_ms;
             self.run_pass();
@@ -198,50 +200,51 @@ fn uid(n: u128) -> InstanceUid {
 
 #[test]
 fn abandoned_uids_are_forgotten() {
-    let mut world = World::new(None);
+    let mut fixture = TestFleet::new(None);
     for n in 1..=10_000 {
-        world.connect(n);
+        fixture.connect(n);
         if n < 10_000 {
-            world.disconnect(n);
+            fixture.disconnect(n);
         }
-        world.now_ms += 1_000;
+        fixture.now_ms += 1_000;
     }
-    assert_eq!(world.fleet.agent_records_len(), 10_000);
-    world.wait(DAY_MS, HOUR_MS);
-    assert_eq!(world.fleet.agent_records_len(), 1);
+    assert_eq!(fixture.fleet.agent_records_len(), 10_000);
+    fixture.run_for(DAY_MS, HOUR_MS);
+    assert_eq!(fixture.fleet.agent_records_len(), 1);
     assert!(
-        world.fleet.agent_record(uid(10_000)).is_some(),
+        fixture.fleet.agent_record(uid(10_000)).is_some(),
         "the connected agent"
     );
-    assert!(world.entries < 100, "{} entries", world.entries);
+    assert!(fixture.entries < 100, "{} entries", fixture.entries);
 }
 
 #[test]
 fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() {
-    let mut world = World::new(None);
+    let mut fixture = TestFleet::new(None);
     for n in 1..=3 {
-        world.connect(n);
+        fixture.connect(n);
     }
     let label = ("team".into(), "core".into());
-    world.apply(Proposal::SetLabels(SetLabels {
+    fixture.apply(Proposal::SetLabels(SetLabels {
         agent: uid(1),
         labels: vec![label],
     }));
-    world.disconnect(1);
+    fixture.disconnect(1);
     // The duty has been running for a while when the node dies.
-    world.wait(HOUR_MS, MINUTE_MS);
-    world.register();
-    world.connect(3);
-    world.wait(40_000, 1_000);
-    assert_eq!(world.entries, 0, "an agent may return to its node");
-    world.wait(1_000, 1_000);
-    assert_eq!(world.entries, 1, "the agent did not return");
-    world.wait(DAY_MS - MINUTE_MS, MINUTE_MS);
-    assert_eq!(world.fleet.agent_records_len(), 3);
-    world.wait(2 * MINUTE_MS, MINUTE_MS);
-    assert_eq!(world.fleet.agent_records_len(), 2);
-    world.wait(6 * DAY_MS, HOUR_MS);
-    let remaining: Vec<_> = world
+    fixture.run_for(HOUR_MS, MINUTE_MS);
+    fixture.register();
+    fixture.connect(3);
+    // The grace period is 40 s: the liveness TTL of 10 s plus 30 s.
+    fixture.run_for(40_000, 1_000);
+    assert_eq!(fixture.entries, 0, "an agent may return to its node");
+    fixture.run_for(1_000, 1_000);
+    assert_eq!(fixture.entries, 1, "the agent did not return");
+    fixture.run_for(DAY_MS - MINUTE_MS, MINUTE_MS);
+    assert_eq!(fixture.fleet.agent_records_len(), 3);
+    fixture.run_for(2 * MINUTE_MS, MINUTE_MS);
+    assert_eq!(fixture.fleet.agent_records_len(), 2);
+    fixture.run_for(6 * DAY_MS, HOUR_MS);
+    let remaining: Vec<_> = fixture
         .fleet
         .agent_records(None)
         .map(|agent| agent.uid)
@@ -250,48 +253,52 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
 }
 
 #[test]
-fn zero_disables_forgetting_and_other_values_set_the_retention() {
-    let mut world = World::new(Some(0));
-    world.connect(1);
-    world.disconnect(1);
-    world.wait(365 * DAY_MS, DAY_MS);
-    assert_eq!((world.fleet.agent_records_len(), world.entries), (1, 0));
+fn forget_after_sets_agent_retention_and_zero_disables_it() {
+    let mut fixture = TestFleet::new(Some(0));
+    fixture.connect(1);
+    fixture.disconnect(1);
+    fixture.run_for(365 * DAY_MS, DAY_MS);
+    assert_eq!((fixture.fleet.agent_records_len(), fixture.entries), (1, 0));
     let rules = |seconds: u64| {
         RetentionRules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10))
     };
     assert_eq!(rules(2).period(), Duration::from_secs(1));
     assert_eq!(rules(40).period(), Duration::from_secs(10));
     assert_eq!(rules(0).period(), Duration::from_secs(60));
-    for (seconds, kept_ms) in [(60, MINUTE_MS), (31_536_000, DAY_MS)] {
-        let mut world = World::new(Some(seconds));
-        world.connect(1);
-        world.disconnect(1);
-        world.wait(kept_ms - 1_000, kept_ms - 1_000);
-        assert_eq!(world.fleet.agent_records_len(), 1);
-        world.wait(1_000, 1_000);
-        assert_eq!(world.fleet.agent_records_len(), 0, "{seconds}");
+    for (seconds, retention_ms) in [(60, MINUTE_MS), (31_536_000, DAY_MS)] {
+        let mut fixture = TestFleet::new(Some(seconds));
+        fixture.connect(1);
+        fixture.disconnect(1);
+        fixture.run_for(retention_ms - 1_000, retention_ms - 1_000);
+        assert_eq!(fixture.fleet.agent_records_len(), 1);
+        fixture.run_for(1_000, 1_000);
+        assert_eq!(fixture.fleet.agent_records_len(), 0, "{seconds}");
     }
 }
 
 #[test]
 fn the_number_of_versions_is_bounded() {
-    let mut world = World::new(None);
+    let mut fixture = TestFleet::new(None);
     for n in 0..200 {
-        let hash = world.stage(n);
+        let hash = fixture.upload(n);
         for name in ["a", "b"].into_iter().take(if n < 70 { 2 } else { 1 }) {
-            world.apply(Proposal::CreateVersion(CreateVersion {
+            fixture.apply(Proposal::CreateVersion(CreateVersion {
                 configuration: name.into(),
                 hash,
                 files: Vec::new(),
                 comment: "".into(),
             }));
         }
-        world.wait(MINUTE_MS, MINUTE_MS);
-        for configuration in world.fleet.configurations(None) {
+        fixture.run_for(MINUTE_MS, MINUTE_MS);
+        for configuration in fixture.fleet.configurations(None) {
             assert!(configuration.versions.len() <= VERSIONS_KEPT);
         }
     }
-    let bodies = world.fleet.row_keys().filter(|key| key.to_bytes()[0] == 4);
+    // The first byte of a row key is the kind of the row. Kind 4 is the metadata of an uploaded body.
+    let bodies = fixture
+        .fleet
+        .row_keys()
+        .filter(|key| key.to_bytes()[0] == 4);
     assert_eq!(
         bodies.count(),
         2 * VERSIONS_KEPT,
@@ -301,61 +308,63 @@ fn the_number_of_versions_is_bounded() {
 
 #[test]
 fn finished_dispatches_and_keys_are_removed() {
-    let mut world = World::new(None);
-    world.connect(1);
+    let mut fixture = TestFleet::new(None);
+    fixture.connect(1);
     for n in 0..3_000 {
-        world.add_expired_dispatch(n);
+        fixture.add_expired_dispatch(n);
         if n % 6 == 0 {
-            world.run_pass();
+            fixture.run_pass();
         }
     }
     let per_day = usize::try_from(DAY_MS / (10 * MINUTE_MS)).unwrap();
-    let dispatches = world.fleet.dispatches(None).count();
+    let dispatches = fixture.fleet.dispatches(None).count();
     assert!(
         (7 * per_day..=7 * per_day + 8).contains(&dispatches),
         "{dispatches}"
     );
-    let count = |world: &World, kind| {
-        world
+    // The first byte of a row key is its kind: 7 for dispatches, 8 for deliveries, 10 for idempotency keys.
+    let count = |fixture: &TestFleet, kind| {
+        fixture
             .fleet
             .row_keys()
             .filter(|key| key.to_bytes()[0] == kind)
             .count()
     };
-    assert_eq!(count(&world, 8), dispatches, "with their deliveries");
-    let keys = count(&world, 10);
+    assert_eq!(count(&fixture, 8), dispatches, "with their deliveries");
+    let keys = count(&fixture, 10);
     assert!((per_day..=per_day + 8).contains(&keys), "{keys}");
-    world.wait(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);
+    fixture.run_for(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);
     assert_eq!(
-        (count(&world, 7), count(&world, 8), count(&world, 10)),
+        (count(&fixture, 7), count(&fixture, 8), count(&fixture, 10)),
         (0, 0, 0)
     );
 }
 
 #[test]
 fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
-    let mut world = World::new(None);
-    world.planner =
+    let mut fixture = TestFleet::new(None);
+    fixture.planner =
         RetentionPlanner::new(RetentionRules::new(None, TTL), ExportProgress::new(true));
-    world.connect(1);
+    fixture.connect(1);
+    // Unexported dispatches are retained up to a limit of 5 000.
     for n in 0..5_001 {
-        world.add_expired_dispatch(n);
+        fixture.add_expired_dispatch(n);
     }
-    world.run_pass();
-    assert_eq!(world.fleet.dispatches(None).count(), 5_000);
-    assert_eq!(world.overdue, 1);
+    fixture.run_pass();
+    assert_eq!(fixture.fleet.dispatches(None).count(), 5_000);
+    assert_eq!(fixture.unexported_removals, 1);
     for n in 5_001..5_011 {
-        world.add_expired_dispatch(n);
-        world.run_pass();
+        fixture.add_expired_dispatch(n);
+        fixture.run_pass();
     }
-    assert_eq!(world.fleet.dispatches(None).count(), 5_000);
-    assert_eq!(world.overdue, 11);
-    let oldest = world
+    assert_eq!(fixture.fleet.dispatches(None).count(), 5_000);
+    assert_eq!(fixture.unexported_removals, 11);
+    let oldest = fixture
         .fleet
         .dispatches(None)
         .last()
         .map(|dispatch| dispatch.id.0);
-    let newest = world
+    let newest = fixture
         .fleet
         .dispatches(None)
         .next()
@@ -365,45 +374,45 @@ fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
 
 #[test]
 fn unused_uploads_are_removed_after_an_hour() {
-    let mut world = World::new(None);
+    let mut fixture = TestFleet::new(None);
     for n in 0..600 {
-        world.stage(n);
-        world.wait(MINUTE_MS, MINUTE_MS);
+        fixture.upload(n);
+        fixture.run_for(MINUTE_MS, MINUTE_MS);
         let first = n.saturating_sub(59);
-        for young in first..=n {
+        for recent in first..=n {
             let mut hash = [0; 32];
-            hash[..4].copy_from_slice(&young.to_be_bytes());
+            hash[..4].copy_from_slice(&recent.to_be_bytes());
             assert!(
-                world.fleet.body(&ConfigHash(hash)).is_some(),
-                "{young} at {n}"
+                fixture.fleet.body(&ConfigHash(hash)).is_some(),
+                "{recent} at {n}"
             );
         }
     }
-    let staged = world
+    let staged = fixture
         .fleet
         .row_keys()
         .filter(|key| key.to_bytes()[0] == 4)
         .count();
     assert!(staged <= 122, "{staged}");
-    world.wait(2 * HOUR_MS + 2 * MINUTE_MS, MINUTE_MS);
-    assert_eq!(world.fleet.oldest_staged_index(), None);
+    fixture.run_for(2 * HOUR_MS + 2 * MINUTE_MS, MINUTE_MS);
+    assert_eq!(fixture.fleet.oldest_staged_index(), None);
 }
 
 #[test]
 fn nothing_is_proposed_when_there_is_nothing_to_do() {
-    let mut world = World::new(None);
+    let mut fixture = TestFleet::new(None);
     for n in 1..=10 {
-        world.connect(n);
+        fixture.connect(n);
     }
-    let hash = world.stage(1);
-    world.apply(Proposal::CreateVersion(CreateVersion {
+    let hash = fixture.upload(1);
+    fixture.apply(Proposal::CreateVersion(CreateVersion {
         configuration: "a".into(),
         hash,
         files: Vec::new(),
         comment: "".into(),
     }));
-    world.wait(30 * DAY_MS, HOUR_MS);
-    assert_eq!(world.entries, 0);
+    fixture.run_for(30 * DAY_MS, HOUR_MS);
+    assert_eq!(fixture.entries, 0);
 }
 
 #[test]
@@ -428,9 +437,9 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
                 planner.begin();
                 // The grace period starts when a pass first sees the dead owner.
                 while planner.next(&view.fleet, 1, now_ms) != RetentionStep::Done {}
-                let returned_ms = now_ms + DAY_MS;
+                let later_ms = now_ms + DAY_MS;
                 planner.begin();
-                if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, returned_ms) {
+                if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later_ms) {
                     propose(&lease, removal).await;
                 }
                 std::future::pending::<()>().await;

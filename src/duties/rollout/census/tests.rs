@@ -20,14 +20,14 @@ use crate::cluster::origin;
 const NODE: NodeId = NodeId(1);
 const HASH: ConfigHash = ConfigHash([1; 32]);
 
-/// A rollout to `ring=canary` and then to all agents. Each entry takes one millisecond.
+/// A rollout to `ring=canary` and then to all agents. Each log entry advances the time by one millisecond.
 #[derive(Default)]
-struct Scene {
+struct TestRollout {
     fleet: Fleet,
     now_ms: u64,
 }
 
-impl Scene {
+impl TestRollout {
     fn new() -> Self {
         let scopes = [
             StageScope::Selector(Selector::parse("ring=canary").unwrap()),
@@ -39,7 +39,7 @@ impl Scene {
             soak_seconds: 0,
             is_manual: false,
         });
-        let mut scene = Self::default();
+        let mut fixture = Self::default();
         for proposal in [
             Proposal::RegisterNode(RegisterNode {
                 node: NODE,
@@ -87,9 +87,9 @@ impl Scene {
                 replaces: None,
             })),
         ] {
-            scene.apply(proposal);
+            fixture.apply(proposal);
         }
-        scene
+        fixture
     }
 
     fn apply(&mut self, proposal: Proposal) {
@@ -156,7 +156,7 @@ impl Scene {
         self.apply(Proposal::SetLabels(SetLabels { agent: uid, labels }));
     }
 
-    fn run_version(&mut self, number: u128, healthy: bool) {
+    fn report_applied(&mut self, number: u128, healthy: bool) {
         let update = Box::new(AgentUpdate {
             sent_hash: Some(HASH),
             config: Some(ConfigReport {
@@ -202,15 +202,15 @@ fn health(healthy: bool) -> AgentUpdate {
 
 #[tokio::test]
 async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
-    let mut scene = Scene::new();
-    scene.open_stage();
+    let mut fixture = TestRollout::new();
+    fixture.open_stage();
     for (number, healthy) in [(1, false), (2, true), (3, false)] {
-        scene.connect(number, "canary", healthy);
+        fixture.connect(number, "canary", healthy);
     }
     for (number, healthy) in [(1, false), (2, false), (3, true), (3, false)] {
-        scene.run_version(number, healthy);
+        fixture.report_applied(number, healthy);
     }
-    let census = scene.census().await;
+    let census = fixture.census().await;
     let unhealthy = census.unhealthy.iter().map(|(uid, _)| uid.as_u128());
     assert_eq!(Vec::from_iter(unhealthy), [2, 3]);
     let stage = census.staged.stages[0];
@@ -222,49 +222,49 @@ async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
 
 #[tokio::test]
 async fn bad_health_counts_only_if_it_began_after_the_offer() {
-    let mut scene = Scene::new();
-    scene.connect(1, "canary", true);
-    scene.connect(2, "canary", true);
-    scene.open_stage();
-    scene.batch(SessionOp::Report {
+    let mut fixture = TestRollout::new();
+    fixture.connect(1, "canary", true);
+    fixture.connect(2, "canary", true);
+    fixture.open_stage();
+    fixture.batch(SessionOp::Report {
         uid: InstanceUid::from_u128(1),
         update: Box::new(health(false)),
     });
-    // A repeated offer does not excuse the second agent.
+    // Agent 2 is offered the version again after it became unhealthy. It must still count as unhealthy.
     for number in [1, 2, 2] {
-        scene.run_version(number, false);
+        fixture.report_applied(number, false);
     }
-    let census = scene.census().await;
+    let census = fixture.census().await;
     let unhealthy = census.unhealthy.iter().map(|(uid, _)| uid.as_u128());
     assert_eq!(Vec::from_iter(unhealthy), [2]);
     assert_eq!(census.staged.stages[0].running, 0);
 }
 
 #[tokio::test]
-async fn only_connected_agents_of_the_stage_are_held_back() {
-    let mut scene = Scene::new();
-    scene.open_stage();
+async fn only_connected_members_of_the_stage_count_as_unsent() {
+    let mut fixture = TestRollout::new();
+    fixture.open_stage();
     for (number, ring) in [(1, "canary"), (2, "canary"), (3, "canary"), (4, "rest")] {
-        scene.connect(number, ring, true);
+        fixture.connect(number, ring, true);
     }
-    scene.run_version(1, true);
-    scene.disconnect(2);
-    assert_eq!(scene.census().await.staged.stages[0].unsent, 1);
+    fixture.report_applied(1, true);
+    fixture.disconnect(2);
+    assert_eq!(fixture.census().await.staged.stages[0].unsent, 1);
 }
 
 #[tokio::test]
-async fn departed_agents_and_those_outside_a_stage_neither_confirm_nor_enlarge_it() {
-    let mut scene = Scene::new();
+async fn stage_counts_exclude_disconnected_agents_and_non_members() {
+    let mut fixture = TestRollout::new();
     for (number, ring) in [(1, "canary"), (2, "rest"), (3, "rest")] {
-        scene.connect(number, ring, true);
-        scene.run_version(number, true);
+        fixture.connect(number, ring, true);
+        fixture.report_applied(number, true);
     }
-    scene.disconnect(1);
-    scene.disconnect(2);
-    scene.connect(4, "canary", true);
-    scene.connect(5, "canary", true);
-    scene.open_stage();
-    let stage = scene.census().await.staged.stages[0];
+    fixture.disconnect(1);
+    fixture.disconnect(2);
+    fixture.connect(4, "canary", true);
+    fixture.connect(5, "canary", true);
+    fixture.open_stage();
+    let stage = fixture.census().await.staged.stages[0];
     assert_eq!(
         (stage.tally.agents, stage.tally.confirmed, stage.running),
         (2, 0, 0)
@@ -272,18 +272,21 @@ async fn departed_agents_and_those_outside_a_stage_neither_confirm_nor_enlarge_i
 }
 
 #[tokio::test]
-async fn resuming_does_not_turn_a_broken_agent_into_a_confirmation() {
-    let mut scene = Scene::new();
-    scene.connect(1, "canary", true);
-    scene.open_stage();
-    scene.run_version(1, false);
-    let rollout = scene.fleet.open_rollout("g").unwrap().id;
+async fn unhealthy_agent_does_not_count_as_confirmed_after_a_resume() {
+    let mut fixture = TestRollout::new();
+    fixture.connect(1, "canary", true);
+    fixture.open_stage();
+    fixture.report_applied(1, false);
+    let rollout = fixture.fleet.open_rollout("g").unwrap().id;
     for to in [RolloutCommand::Pause, RolloutCommand::Resume] {
-        scene.apply(Proposal::SteerRollout { rollout, to });
+        fixture.apply(Proposal::SteerRollout { rollout, to });
     }
-    let census = scene.census().await;
-    assert!(census.unhealthy.is_empty(), "the gates count from zero");
+    let census = fixture.census().await;
+    assert!(
+        census.unhealthy.is_empty(),
+        "resuming should reset the count"
+    );
     assert_eq!(census.staged.stages[0].running, 0);
-    scene.run_version(1, true);
-    assert_eq!(scene.census().await.staged.stages[0].running, 1);
+    fixture.report_applied(1, true);
+    assert_eq!(fixture.census().await.staged.stages[0].running, 1);
 }

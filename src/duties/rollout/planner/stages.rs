@@ -1,4 +1,7 @@
-//! Plans the next step of a rollout whose batches an operator chose.
+//! Plans the next step of a rollout whose batches (stages) were defined by an operator.
+//!
+//! After its agents have answered, a stage is observed for its soak time. Gates are limits on failed, unhealthy or
+//! disconnected agents that pause the rollout or roll it back.
 
 use ampora_raft::fleet::GateReading;
 use ampora_raft::proposal::{RolloutMove, StageMove};
@@ -12,7 +15,7 @@ use crate::rollouts::coverage::tighten;
 use crate::rollouts::phase::soaks_until_ms;
 use crate::rollouts::schedule::Schedule;
 
-/// The longest wait for a wall time, because the clock may be set in the meantime.
+/// The longest wait before the schedule is checked again, because the wall clock may be adjusted in the meantime.
 const WALL_CHECK_MS: u64 = 10_000;
 
 /// The input of the planner for a staged rollout that has not settled.
@@ -33,7 +36,8 @@ pub(crate) struct StagedInput<'a> {
 
 /// Decides the next step.
 ///
-/// The schedule is followed during a pause too, so that resuming outside the change window makes no offer.
+/// The schedule is also evaluated while the rollout is paused. Otherwise, resuming outside the change window (the hours
+/// in which offers are allowed) would offer the version to agents.
 pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
     let schedule = Schedule::of(input.plan, input.wall_ms);
     if schedule.held_until_ms() != input.record.held_until_ms {
@@ -69,7 +73,7 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
             await_gates(input, deadline_ms).unwrap_or_else(|| open_next(input))
         }
         None | Some(StageState::Closed { .. }) if may_offer => open_next(input),
-        Some(StageState::Running) if may_offer => await_answers(input, deadline_ms),
+        Some(StageState::Running) if may_offer => await_results(input, deadline_ms),
         Some(StageState::Soaking { .. }) => match soaks_until_ms(record) {
             Some(until_ms) if input.now_ms < until_ms => wait(Some(until_ms), false),
             _ => await_gates(input, deadline_ms).unwrap_or(step(StageMove::EndSoak)),
@@ -126,7 +130,7 @@ fn open_next(input: &StagedInput<'_>) -> Decision {
     })
 }
 
-fn await_answers(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
+fn await_results(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
     let Some((current, earlier)) = input.census.stages.split_last() else {
         return wait(None, false);
     };
@@ -145,15 +149,15 @@ fn await_answers(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
 
 /// Returns whether a gate will reach its limit if the agents that are unhealthy or disconnected now stay so.
 fn may_exceed_gate(input: &StagedInput<'_>) -> bool {
-    let (mut stages, mut suspects) = (input.record.stages.clone(), 0);
+    let (mut stages, mut at_risk) = (input.record.stages.clone(), 0);
     for (stage, observed) in stages.iter_mut().zip(&input.census.stages) {
         stage.counted.unhealthy += observed.newly_unhealthy;
         stage.counted.disconnected = observed.lost;
-        suspects += observed.newly_unhealthy + observed.lost;
+        at_risk += observed.newly_unhealthy + observed.lost;
     }
     let is_exceeded =
         |gate| GateReading::of(gate, input.plan.gates, &stages, input.rules).is_exceeded();
-    suspects > 0 && (is_exceeded(Gate::Unhealthy) || is_exceeded(Gate::Disconnected))
+    at_risk > 0 && (is_exceeded(Gate::Unhealthy) || is_exceeded(Gate::Disconnected))
 }
 
 fn step(step: StageMove) -> Decision {

@@ -17,8 +17,8 @@ fn candidate(base: u64, size: u32) -> Candidate {
 
 /// Members at the placements 10, 20, 30 and so on.
 fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
-    let places = (1_u64..).map(|place| place * 10);
-    places
+    let placements = (1_u64..).map(|place| place * 10);
+    placements
         .zip(statuses)
         .map(|(placement, status)| RolloutMember {
             uid: InstanceUid::from_u128(u128::from(placement)),
@@ -28,17 +28,17 @@ fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
         .collect()
 }
 
-/// Runs the planner. The first `covered` members are below the threshold, and the first `done`
+/// Runs the planner. The first `covered` members are below the threshold, and the first `earlier`
 /// belong to earlier batches.
-fn decide(statuses: &[MemberStatus], done: u64, covered: u64, now_ms: u64) -> Decision {
+fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) -> Decision {
     let members = members(statuses);
     plan(&PlannerInput {
         members: &members,
         threshold: covered * 10 + u64::from(covered > 0),
         has_record: false,
         candidate: &candidate(
-            done * 10 + u64::from(done > 0),
-            u32::try_from(covered).expect("small"),
+            earlier * 10 + u64::from(earlier > 0),
+            u32::try_from(covered).expect("the count should fit"),
         ),
         timeout_ms: TIMEOUT_MS,
         since_ms: 0,
@@ -47,14 +47,14 @@ fn decide(statuses: &[MemberStatus], done: u64, covered: u64, now_ms: u64) -> De
     })
 }
 
-fn batch(size: u32) -> Decision {
+fn grow_to(size: u32) -> Decision {
     Decision::Move(RolloutMove::Window {
         threshold: u64::from(size) * 10 + 1,
         size,
     })
 }
 
-const SOON: u64 = PAUSE_MS;
+const AFTER_PAUSE: u64 = PAUSE_MS;
 const WAITING: MemberStatus = MemberStatus::Waiting;
 const CONFIRMED: MemberStatus = MemberStatus::Confirmed;
 const NOT_POLLED: MemberStatus = MemberStatus::NotPolled;
@@ -68,12 +68,15 @@ fn repeated(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
 
 #[test]
 fn starts_with_ten_agents_and_doubles_when_all_confirm() {
-    assert_eq!(decide(&repeated(&[(WAITING, 400)]), 0, 0, SOON), batch(10));
+    assert_eq!(
+        decide(&repeated(&[(WAITING, 400)]), 0, 0, AFTER_PAUSE),
+        grow_to(10)
+    );
     let confirmed = |n| repeated(&[(CONFIRMED, n), (WAITING, 400 - n)]);
-    assert_eq!(decide(&confirmed(10), 0, 10, SOON), batch(20));
-    assert_eq!(decide(&confirmed(20), 10, 20, SOON), batch(40));
-    assert_eq!(decide(&confirmed(320), 160, 320, SOON), batch(400));
-    let all = decide(&repeated(&[(CONFIRMED, 400)]), 320, 400, SOON);
+    assert_eq!(decide(&confirmed(10), 0, 10, AFTER_PAUSE), grow_to(20));
+    assert_eq!(decide(&confirmed(20), 10, 20, AFTER_PAUSE), grow_to(40));
+    assert_eq!(decide(&confirmed(320), 160, 320, AFTER_PAUSE), grow_to(400));
+    let all = decide(&repeated(&[(CONFIRMED, 400)]), 320, 400, AFTER_PAUSE);
     assert_eq!(all, Decision::Move(RolloutMove::Settle));
 }
 
@@ -84,18 +87,18 @@ fn waits_for_outstanding_agents_and_for_the_pause() {
         until_ms: Some(TIMEOUT_MS),
         is_complete: false,
     };
-    assert_eq!(decide(&one_waiting, 0, 10, SOON), waiting);
-    let fresh = decide(
+    assert_eq!(decide(&one_waiting, 0, 10, AFTER_PAUSE), waiting);
+    let during_pause = decide(
         &repeated(&[(CONFIRMED, 10), (WAITING, 390)]),
         0,
         10,
-        SOON - 1,
+        AFTER_PAUSE - 1,
     );
     let pause = Decision::Wait {
         until_ms: Some(PAUSE_MS),
         is_complete: true,
     };
-    assert_eq!(fresh, pause);
+    assert_eq!(during_pause, pause);
 }
 
 #[test]
@@ -103,7 +106,7 @@ fn silent_agents_do_not_grow_the_batch() {
     let silent = decide(&repeated(&[(WAITING, 400)]), 0, 10, TIMEOUT_MS);
     assert!(matches!(silent, Decision::Wait { until_ms: None, .. }));
     let half = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
-    assert_eq!(decide(&half, 0, 10, TIMEOUT_MS), batch(15));
+    assert_eq!(decide(&half, 0, 10, TIMEOUT_MS), grow_to(15));
     let died = repeated(&[(MemberStatus::Gone, 10), (WAITING, 390)]);
     assert!(matches!(
         decide(&died, 0, 10, TIMEOUT_MS),
@@ -115,19 +118,19 @@ fn silent_agents_do_not_grow_the_batch() {
 #[test]
 fn agents_that_have_not_polled_are_not_awaited() {
     let one = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
-    assert_eq!(decide(&one, 0, 10, SOON), batch(20));
+    assert_eq!(decide(&one, 0, 10, AFTER_PAUSE), grow_to(20));
     let one_polled = repeated(&[(NOT_POLLED, 9), (WAITING, 1), (NOT_POLLED, 390)]);
     assert!(matches!(
-        decide(&one_polled, 0, 10, SOON),
+        decide(&one_polled, 0, 10, AFTER_PAUSE),
         Decision::Wait { .. }
     ));
-    let fails = repeated(&[
+    let one_failed = repeated(&[
         (NOT_POLLED, 9),
         (MemberStatus::Failed, 1),
         (NOT_POLLED, 390),
     ]);
     assert!(matches!(
-        decide(&fails, 0, 10, QUIET_MS),
+        decide(&one_failed, 0, 10, QUIET_MS),
         Decision::Wait { .. }
     ));
     let none = repeated(&[(NOT_POLLED, 400)]);
@@ -135,43 +138,52 @@ fn agents_that_have_not_polled_are_not_awaited() {
         until_ms: Some(QUIET_MS),
         is_complete: false,
     };
-    assert_eq!(decide(&none, 0, 10, SOON), waiting);
-    assert_eq!(decide(&none, 0, 10, QUIET_MS), batch(20));
+    assert_eq!(decide(&none, 0, 10, AFTER_PAUSE), waiting);
+    assert_eq!(decide(&none, 0, 10, QUIET_MS), grow_to(20));
     let last = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
     assert!(matches!(
-        decide(&last, 320, 400, SOON),
+        decide(&last, 320, 400, AFTER_PAUSE),
         Decision::Wait { .. }
     ));
     let settled = decide(&last, 320, 400, TIMEOUT_MS);
     assert_eq!(settled, Decision::Move(RolloutMove::Settle));
 }
 
-/// Ten agents would be most of a small group.
+/// The usual first batch of ten agents would cover most of a small group.
 #[test]
 fn a_small_group_begins_with_one_agent() {
     for total in [1, 2, 6, 19] {
-        assert_eq!(decide(&repeated(&[(WAITING, total)]), 0, 0, SOON), batch(1));
+        assert_eq!(
+            decide(&repeated(&[(WAITING, total)]), 0, 0, AFTER_PAUSE),
+            grow_to(1)
+        );
     }
-    assert_eq!(decide(&repeated(&[(WAITING, 20)]), 0, 0, SOON), batch(10));
+    assert_eq!(
+        decide(&repeated(&[(WAITING, 20)]), 0, 0, AFTER_PAUSE),
+        grow_to(10)
+    );
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 5)]);
-    assert_eq!(decide(&confirmed, 0, 1, SOON), batch(6));
+    assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(6));
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 18)]);
-    assert_eq!(decide(&confirmed, 0, 1, SOON), batch(10));
-    // A failure blocks the rollout until the timeout; then the next agent tries.
-    let fails = repeated(&[(MemberStatus::Failed, 1), (WAITING, 5)]);
-    assert!(matches!(decide(&fails, 0, 1, SOON), Decision::Wait { .. }));
-    assert_eq!(decide(&fails, 0, 1, TIMEOUT_MS), batch(2));
-    let alone = decide(&[CONFIRMED], 0, 1, SOON);
+    assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(10));
+    // A failure blocks the rollout until the timeout; then the next agent is offered the version.
+    let one_failed = repeated(&[(MemberStatus::Failed, 1), (WAITING, 5)]);
+    assert!(matches!(
+        decide(&one_failed, 0, 1, AFTER_PAUSE),
+        Decision::Wait { .. }
+    ));
+    assert_eq!(decide(&one_failed, 0, 1, TIMEOUT_MS), grow_to(2));
+    let alone = decide(&[CONFIRMED], 0, 1, AFTER_PAUSE);
     assert_eq!(alone, Decision::Move(RolloutMove::Settle));
 }
 
 #[test]
 fn single_failure_does_not_block_after_earlier_confirmations() {
     // Nine agents of the second batch left before they received the version.
-    let fails = repeated(&[(CONFIRMED, 10), (MemberStatus::Failed, 1), (WAITING, 389)]);
-    assert_eq!(decide(&fails, 10, 11, SOON), batch(21));
+    let one_failed = repeated(&[(CONFIRMED, 10), (MemberStatus::Failed, 1), (WAITING, 389)]);
+    assert_eq!(decide(&one_failed, 10, 11, AFTER_PAUSE), grow_to(21));
     let alone = repeated(&[(MemberStatus::Failed, 10), (CONFIRMED, 1), (WAITING, 389)]);
-    assert_eq!(decide(&alone, 10, 11, SOON), batch(13));
+    assert_eq!(decide(&alone, 10, 11, AFTER_PAUSE), grow_to(13));
 }
 
 #[test]
@@ -185,7 +197,10 @@ fn version_that_no_agent_runs_does_not_settle() {
         let decision = decide(&[status; 3], 0, 3, TIMEOUT_MS);
         assert!(matches!(decision, Decision::Wait { .. }), "{status:?}");
     }
-    assert!(matches!(decide(&[], 0, 0, SOON), Decision::Wait { .. }));
+    assert!(matches!(
+        decide(&[], 0, 0, AFTER_PAUSE),
+        Decision::Wait { .. }
+    ));
     let mixed = decide(
         &[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed],
         0,
@@ -219,14 +234,14 @@ fn first_batch(numbers: impl Iterator<Item = u128>) -> Decision {
 }
 
 #[test]
-fn agents_are_named_until_one_confirms() {
+fn the_first_batch_is_an_explicit_list_until_an_agent_confirms() {
     assert_eq!(decide_first(&[WAITING; 400], 0, 0), first_batch(1..=10));
     assert_eq!(
         decide_first(&[WAITING; 5], 1, TIMEOUT_MS),
         first_batch(1..=2)
     );
     let confirmed = repeated(&[(CONFIRMED, 10), (WAITING, 390)]);
-    assert_eq!(decide_first(&confirmed, 10, SOON), batch(20));
+    assert_eq!(decide_first(&confirmed, 10, AFTER_PAUSE), grow_to(20));
 }
 
 #[test]
@@ -259,18 +274,18 @@ fn status() -> impl Strategy<Value = MemberStatus> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A step covers a prefix of the members and at most doubles it (or adds ten). It never comes
-    /// before the timeout while an agent is outstanding.
+    /// A step covers a prefix of the members and at most doubles it (or adds ten). While an agent has not answered, no
+    /// step is taken before the timeout.
     #[test]
     fn rollout_advances_only_when_justified(
         statuses in prop::collection::vec(status(), 0..120),
-        (done, covered) in (0..60_u64, 0..80_u64),
+        (earlier, covered) in (0..60_u64, 0..80_u64),
         now_ms in prop_oneof![0..5_000_u64, TIMEOUT_MS..TIMEOUT_MS + 10],
     ) {
-        let done = done.min(covered);
-        let decision = decide(&statuses, done, covered, now_ms);
-        let reached = statuses.len().min(usize::try_from(covered).expect("small"));
-        let base = usize::try_from(done).expect("small").min(reached);
+        let earlier = earlier.min(covered);
+        let decision = decide(&statuses, earlier, covered, now_ms);
+        let reached = statuses.len().min(usize::try_from(covered).expect("the count should fit"));
+        let base = usize::try_from(earlier).expect("the count should fit").min(reached);
         let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
         let has = |status| batch.contains(&status);
         match decision {

@@ -1,8 +1,9 @@
-//! Tests the less common places of secrets, and the cost of searching for them.
+//! Tests that secrets are redacted in less common syntaxes, and that redaction takes linear time.
 
 use super::*;
 
-const DOCUMENTS: &[&str] = &[
+/// Each document contains the secret `S3CRETx9` in a different syntax.
+const DOCUMENTS_WITH_SECRET: &[&str] = &[
     "api: {key: S3CRETx9}",
     "api: {key: S3CRETx9, type: ingest}",
     "datasource: user:S3CRETx9@tcp(host)/db",
@@ -63,7 +64,7 @@ const DOCUMENTS: &[&str] = &[
 
 #[test]
 fn secrets_in_other_syntaxes_are_redacted_and_copies_are_recognized() {
-    for document in DOCUMENTS {
+    for document in DOCUMENTS_WITH_SECRET {
         let redacted = body(document.as_bytes());
         assert!(!redacted.contains("S3CRETx9"), "{redacted}");
         assert_eq!(shape(&redacted), shape(document), "{redacted}");
@@ -109,10 +110,10 @@ fn aliases_do_not_multiply_edits() {
         "x, ".repeat(100),
         "*a, ".repeat(100)
     );
-    assert_eq!(edits(&document).len(), 100);
+    assert_eq!(find_edits(&document).len(), 100);
 }
 
-/// A search that returns to the start or end of the line for each match takes many minutes here.
+/// A quadratic search, which rescans the line for each match, would take many minutes on these inputs.
 #[test]
 fn long_lines_are_redacted_in_linear_time() {
     for part in ["pw=a&", "://a:b/"] {

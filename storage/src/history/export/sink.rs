@@ -6,13 +6,13 @@ use std::error::Error;
 
 use futures_util::future::BoxFuture;
 
-use crate::history::event::{Document, Spooled};
+use crate::history::event::{Document, SpooledEvent};
 use crate::history::spool::Stream;
 
 /// An error of a sink. The request may have taken effect.
 pub type SinkError = Box<dyn Error + Send + Sync>;
 
-/// How far a sink has stored one stream: the last number that it has, or 0.
+/// The sequence numbers up to which a sink has stored one stream. Zero means that nothing is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursors {
     /// The cursor of the events.
@@ -21,19 +21,21 @@ pub struct Cursors {
     pub latest: u64,
 }
 
-/// A range of a stream, in the order of its numbers.
+/// Consecutive events of one stream, sorted by sequence number.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     /// The stream, and the node that wrote it.
     pub stream: Stream,
-    /// The cursor before the batch, as the exporter knows it. All numbers of `events` are larger.
+    /// The cursor that the exporter expects the sink to have. All `events` have larger sequence numbers.
     pub from: u64,
-    /// The cursor after the batch. No number of `events` is larger. Numbers in between that are missing from `events`
-    /// no longer exist.
+    /// The cursor after the batch. No event in `events` has a larger sequence number.
+    ///
+    /// A gap in the sequence numbers between `from` and `upto` means that those events were removed from the spool.
     pub upto: u64,
-    /// The events. [`Sink::write_events`] gets all that still exist. [`Sink::write_latest`] gets the last of each
-    /// agent and kind, by fence, time and number.
-    pub events: &'a [Spooled],
+    /// The events. [`Sink::write_events`] receives all events that still exist.
+    ///
+    /// [`Sink::write_latest`] receives only the newest event per agent and kind, compared by fence, time and number.
+    pub events: &'a [SpooledEvent],
     /// The documents that `events` refer to, each once, if they still exist. Empty for [`Sink::write_latest`].
     pub documents: &'a [Document],
 }

@@ -1,4 +1,7 @@
 //! The export loop: decides what to send next and what to remove from the spool.
+//!
+//! The sink stores two things, each with its own cursor: all events, and the *latest state*, which is the newest event
+//! per agent and kind.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,7 +9,7 @@ use std::io;
 use ampora_raft::ids::InstanceUid;
 
 use super::sink::{Batch, Cursors, Sink, SinkError};
-use crate::history::event::{EventKind, Spooled, StreamId};
+use crate::history::event::{EventKind, SpooledEvent, StreamId};
 use crate::history::spool::{Spool, Stream};
 
 /// Maximum number of streams that one step examines. The oldest come first, and finished streams are removed.
@@ -45,7 +48,7 @@ pub struct ExportStep {
     /// Events that were newly stored in the sink.
     pub exported: u64,
     /// Events that the sink lost when it was reset to an older state and that the spool no longer has. This is an
-    /// upper bound: some may have been dropped and counted before.
+    /// upper bound: some may already have been counted as dropped.
     pub set_back: u64,
     /// Whether the next step has work to do immediately.
     pub more: bool,
@@ -55,7 +58,7 @@ pub struct ExportStep {
 #[derive(Clone, Copy, Debug)]
 struct StreamState {
     cursors: Cursors,
-    /// Steps since the latest state fell behind the events.
+    /// Number of steps for which the cursor of the latest state has been behind the cursor of the events.
     lagging_steps: u32,
 }
 
@@ -67,14 +70,15 @@ pub struct Exporter {
     limits: ExportLimits,
     stream_states: BTreeMap<StreamId, StreamState>,
     /// Events that the sink has stored and that no step has reported yet.
-    unreported: u64,
+    unreported_exported: u64,
     /// Events that the sink has lost and that no step has reported yet.
-    set_back: u64,
+    unreported_lost: u64,
     /// The last cursor of each stream. It is kept after an error.
     last_cursor: BTreeMap<StreamId, u64>,
-    /// How often the batch size is halved. A batch may have been too large to be written in time.
+    /// How many times the batch size is currently halved. Each failure halves it, in case the batch was too large.
     halvings: u32,
-    /// The event numbers of a batch whose response was lost. The next cursor shows which of them the sink has stored.
+    /// The event numbers of a batch whose response was lost. The next cursor read from the sink reveals which of them
+    /// were stored.
     in_doubt: Option<(StreamId, Vec<u64>)>,
 }
 
@@ -84,8 +88,8 @@ impl Exporter {
         Self {
             limits,
             stream_states: BTreeMap::new(),
-            unreported: 0,
-            set_back: 0,
+            unreported_exported: 0,
+            unreported_lost: 0,
             last_cursor: BTreeMap::new(),
             halvings: 0,
             in_doubt: None,
@@ -112,8 +116,8 @@ impl Exporter {
     pub async fn step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<ExportStep, SinkError> {
         match self.try_step(spool, sink).await {
             Ok(more) => Ok(ExportStep {
-                exported: std::mem::take(&mut self.unreported),
-                set_back: std::mem::take(&mut self.set_back),
+                exported: std::mem::take(&mut self.unreported_exported),
+                set_back: std::mem::take(&mut self.unreported_lost),
                 more,
             }),
             Err(error) => {
@@ -153,10 +157,10 @@ impl Exporter {
         let cursors = sink.cursors(stream).await?;
         if let Some((_, numbers)) = self.in_doubt.take_if(|(id, _)| *id == stream.id) {
             let stored = numbers.iter().filter(|seq| **seq <= cursors.events);
-            self.unreported += stored.count() as u64;
+            self.unreported_exported += stored.count() as u64;
         }
         self.record_cursor(spool, stream, cursors.events)?;
-        spool.sent(stream.id, cursors.events)?;
+        spool.confirm_sent(stream.id, cursors.events)?;
         Ok(StreamState {
             cursors,
             lagging_steps: 0,
@@ -178,17 +182,17 @@ impl Exporter {
             _ => state.lagging_steps.saturating_add(1),
         };
         let is_stream_finished = !is_sent && stream.id != spool.current().id;
-        let is_due = lag > 0
+        let is_latest_due = lag > 0
             && (is_stream_finished
                 || lag >= self.limits.latest_events
                 || state.lagging_steps >= self.limits.latest_steps);
-        if is_due {
+        if is_latest_due {
             self.send_latest(spool, sink, stream, state).await?;
             state.lagging_steps = 0;
         }
         let done = state.cursors.events.min(state.cursors.latest);
         let trimmed = spool.trim(stream.id, done)?;
-        Ok(is_sent || is_due || trimmed.more)
+        Ok(is_sent || is_latest_due || trimmed.more)
     }
 
     /// Sends the next events. Returns false if there are none.
@@ -202,14 +206,14 @@ impl Exporter {
         let from = state.cursors.events;
         let events = (self.limits.events >> self.halvings).max(1);
         let bytes = self.limits.bytes >> self.halvings;
-        let read = || spool.read_whole(stream.id, from, events, bytes);
+        let read = || spool.read_with_documents(stream.id, from, events, bytes);
         let removals = spool.removals();
         let mut page = read()?;
         let Some(last) = page.events.last() else {
             return Ok(false);
         };
         let upto = last.seq;
-        spool.sending(stream.id, upto)?;
+        spool.mark_sending(stream.id, upto)?;
         if spool.removals() != removals {
             // some events may have been removed after they were read; from now on they are protected
             page = read()?;
@@ -233,8 +237,8 @@ impl Exporter {
         };
         self.halvings = self.halvings.saturating_sub(1);
         self.record_cursor(spool, stream, cursor)?;
-        self.unreported += numbers.filter(|seq| *seq <= cursor).count() as u64;
-        spool.sent(stream.id, cursor)?;
+        self.unreported_exported += numbers.filter(|seq| *seq <= cursor).count() as u64;
+        spool.confirm_sent(stream.id, cursor)?;
         state.cursors.events = cursor;
         ensure_cursor_moved(from, cursor)?;
         Ok(true)
@@ -246,12 +250,12 @@ impl Exporter {
             return Ok(());
         };
         if cursor < last_cursor {
-            let rest = spool.read_whole(stream.id, cursor, 1, 0)?;
+            let rest = spool.read_with_documents(stream.id, cursor, 1, 0)?;
             let first = rest
                 .events
                 .first()
                 .map_or(last_cursor + 1, |event| event.seq);
-            self.set_back += first.min(last_cursor + 1) - (cursor + 1);
+            self.unreported_lost += first.min(last_cursor + 1) - (cursor + 1);
         }
         Ok(())
     }
@@ -284,8 +288,8 @@ impl Exporter {
         spool: &Spool,
         stream: Stream,
         cursors: Cursors,
-    ) -> io::Result<(u64, Vec<Spooled>)> {
-        let mut latest: BTreeMap<(InstanceUid, EventKind), Spooled> = BTreeMap::new();
+    ) -> io::Result<(u64, Vec<SpooledEvent>)> {
+        let mut latest: BTreeMap<(InstanceUid, EventKind), SpooledEvent> = BTreeMap::new();
         let mut at = cursors.latest;
         let (mut examined, mut bytes) = (0, 0);
         while examined < self.limits.latest_events && bytes < self.limits.bytes {
@@ -297,7 +301,7 @@ impl Exporter {
                 }
                 at = spooled.seq;
                 examined += 1;
-                bytes += keep_newer(&mut latest, spooled);
+                bytes += insert_if_newer(&mut latest, spooled);
             }
             if at == before {
                 // the remaining events up to the events cursor were already removed
@@ -305,15 +309,18 @@ impl Exporter {
                 break;
             }
         }
-        let mut events: Vec<Spooled> = latest.into_values().collect();
+        let mut events: Vec<SpooledEvent> = latest.into_values().collect();
         events.sort_unstable_by_key(|spooled| spooled.seq);
         Ok((at, events))
     }
 }
 
 /// Keeps the newer event of an agent and kind. Returns by how many bytes the map grew.
-fn keep_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, spooled: Spooled) -> usize {
-    let rank = |spooled: &Spooled| (spooled.event.fence, spooled.event.at_ms, spooled.seq);
+fn insert_if_newer(
+    latest: &mut BTreeMap<(InstanceUid, EventKind), SpooledEvent>,
+    spooled: SpooledEvent,
+) -> usize {
+    let rank = |spooled: &SpooledEvent| (spooled.event.fence, spooled.event.at_ms, spooled.seq);
     let key = (spooled.event.agent, spooled.event.kind);
     let current = latest.get(&key);
     if current.is_some_and(|current| rank(current) > rank(&spooled)) {

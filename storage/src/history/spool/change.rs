@@ -16,10 +16,10 @@ use crate::kv::Op;
 use crate::parts;
 
 /// Size of an event in addition to its text: keys, envelopes and index entries.
-const EVENT_BYTES: u64 = 160;
+const EVENT_OVERHEAD_BYTES: u64 = 160;
 
 /// Size of a document in addition to its text.
-const DOCUMENT_BYTES: u64 = 90;
+const DOCUMENT_OVERHEAD_BYTES: u64 = 90;
 
 /// An event and its location.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl<'a> SpoolBatch<'a> {
         self.ops.len() + self.changed_refs.len()
     }
 
-    /// Returns whether another `ops` changes should go into the next batch.
+    /// Returns whether adding `ops` more changes would exceed the batch limit. An empty batch is never full.
     pub(super) fn is_full(&self, ops: usize) -> bool {
         self.len() > 0 && self.len() + ops > self.spool.limits.batch_ops
     }
@@ -72,7 +72,7 @@ impl<'a> SpoolBatch<'a> {
         {
             return Ok(ref_count);
         }
-        let value = self.spool.kv.get(&keys::count(hash))?;
+        let value = self.spool.kv.get(&keys::ref_count_key(hash))?;
         let ref_count = value.map_or(Ok(DocumentRefs::default()), |value| {
             DocumentRefs::read(&value)
         })?;
@@ -96,28 +96,28 @@ impl<'a> SpoolBatch<'a> {
         Ok(self.refs(hash)?.bytes.is_some())
     }
 
-    /// Returns the size of a document if exactly one event refers to it.
+    /// Returns the size of a document if removing one event would free it, because no other event refers to it.
     pub(super) fn freed_bytes(&mut self, hash: BodyHash) -> io::Result<Option<usize>> {
         let ref_count = self.refs(hash)?;
         let bytes = ref_count.bytes.filter(|_| ref_count.events == 1);
         Ok(bytes.and_then(|bytes| usize::try_from(bytes).ok()))
     }
 
-    /// Adds an event, encoded as `sealed`, and its document unless that is already stored.
+    /// Adds an event, encoded as `encoded`, and its document unless that is already stored.
     pub(super) fn add(
         &mut self,
         located: &LocatedEvent<'_>,
-        sealed: &[u8],
+        encoded: &[u8],
         document: Option<&Document>,
     ) -> io::Result<()> {
         let event = located.event;
-        parts::put_new(&mut self.ops, &keys::event(located.location), sealed)?;
-        let value = keys::agent_value(located.location.ordinal, event.fence);
+        parts::put_new(&mut self.ops, &keys::event_key(located.location), encoded)?;
+        let value = keys::encode_agent_value(located.location.ordinal, event.fence);
         self.ops.push(Op::Put(agent_key(located), value));
-        let time = keys::time(event.at_ms, located.location);
+        let time = keys::time_index_key(event.at_ms, located.location);
         self.ops.push(Op::Put(time, Vec::new()));
         self.totals.events += 1;
-        self.totals.bytes += EVENT_BYTES + located.bytes as u64;
+        self.totals.bytes += EVENT_OVERHEAD_BYTES + located.bytes as u64;
         let Some(hash) = event.document else {
             return Ok(());
         };
@@ -126,9 +126,9 @@ impl<'a> SpoolBatch<'a> {
         if let (None, Some(document)) = (ref_count.bytes, document) {
             let text = document.body.as_bytes();
             let bytes = u32::try_from(text.len()).map_err(io::Error::other)?;
-            parts::put_new(&mut self.ops, &keys::document(hash), text)?;
+            parts::put_new(&mut self.ops, &keys::document_key(hash), text)?;
             ref_count.bytes = Some(bytes);
-            self.totals.bytes += DOCUMENT_BYTES + u64::from(bytes);
+            self.totals.bytes += DOCUMENT_OVERHEAD_BYTES + u64::from(bytes);
         }
         self.set_refs(hash, ref_count);
         Ok(())
@@ -137,23 +137,23 @@ impl<'a> SpoolBatch<'a> {
     /// Removes an event, and its document if no other event refers to it.
     pub(super) fn remove(&mut self, located: &LocatedEvent<'_>) -> io::Result<()> {
         let event = located.event;
-        let key = keys::event(located.location);
+        let key = keys::event_key(located.location);
         for part in 0..parts::count(located.bytes) {
             self.ops.push(Op::Remove(parts::part_key(&key, part)?));
         }
         self.ops.push(Op::Remove(agent_key(located)));
-        let time = keys::time(event.at_ms, located.location);
+        let time = keys::time_index_key(event.at_ms, located.location);
         self.ops.push(Op::Remove(time));
         self.totals.events = self.totals.events.saturating_sub(1);
-        self.subtract_bytes(EVENT_BYTES + located.bytes as u64);
+        self.subtract_bytes(EVENT_OVERHEAD_BYTES + located.bytes as u64);
         let Some(hash) = event.document else {
             return Ok(());
         };
         let mut ref_count = self.refs(hash)?;
         ref_count.events = ref_count.events.saturating_sub(1);
         if let (0, Some(bytes)) = (ref_count.events, ref_count.bytes) {
-            parts::remove(&*self.spool.kv, &mut self.ops, &keys::document(hash))?;
-            self.subtract_bytes(DOCUMENT_BYTES + u64::from(bytes));
+            parts::remove(&*self.spool.kv, &mut self.ops, &keys::document_key(hash))?;
+            self.subtract_bytes(DOCUMENT_OVERHEAD_BYTES + u64::from(bytes));
         }
         self.set_refs(hash, ref_count);
         Ok(())
@@ -170,7 +170,7 @@ impl<'a> SpoolBatch<'a> {
         }
         let mut ops = std::mem::take(&mut self.ops);
         for (hash, ref_count) in std::mem::take(&mut self.changed_refs) {
-            let key = keys::count(hash);
+            let key = keys::ref_count_key(hash);
             ops.push(match ref_count.events {
                 0 => Op::Remove(key),
                 _ => Op::Put(key, ref_count.value()),
@@ -189,5 +189,5 @@ fn agent_key(located: &LocatedEvent<'_>) -> Vec<u8> {
         stream: located.stream,
         seq: located.location.seq,
     };
-    keys::agent(located.event.agent, located.event.kind, position)
+    keys::agent_index_key(located.event.agent, located.event.kind, position)
 }

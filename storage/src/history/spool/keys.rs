@@ -1,6 +1,8 @@
-//! The keys of the history spool, and values that are plain big-endian numbers.
+//! Encodes the keys of the history spool, and those values that consist only of big-endian numbers.
 //!
-//! Keys and values are persistent, and golden tests protect them.
+//! Keys and values are persistent, and golden tests protect them. In the table, `ordinal` is a stream's number within
+//! this spool, `at` is a wall time, `!` inverts all bits to reverse the sort order, `│part` is the part number of a
+//! split value, and *sealed* means encoded by [`crate::codec`].
 //!
 //! ```text
 //! s ordinal                                 header of a stream (sealed)     ordinals grow: older streams come first
@@ -11,7 +13,7 @@
 //! d hash │part                              the text of a document (in parts)
 //! c hash                                    number of events that refer to a document, and its size if it is stored
 //! n                                         approximate size and number of all events
-//! x ordinal                                 up to which number a sink certainly and possibly has the events of a stream
+//! x ordinal                                 the last event that the sink has confirmed, and the last one sent to it
 
 use std::io;
 
@@ -21,14 +23,14 @@ use crate::history::event::{EventKind, StreamId};
 use crate::history::query::Position;
 
 /// Prefix of stream headers.
-const HEADS: u8 = b's';
-const IDS: u8 = b'i';
+const STREAM_HEADERS: u8 = b's';
+const STREAM_IDS: u8 = b'i';
 const EVENTS: u8 = b'e';
-const AGENTS: u8 = b'a';
-const TIMES: u8 = b't';
+const AGENT_INDEX: u8 = b'a';
+const TIME_INDEX: u8 = b't';
 const DOCUMENTS: u8 = b'd';
-const COUNTS: u8 = b'c';
-const SENT: u8 = b'x';
+const REF_COUNTS: u8 = b'c';
+const SENT_CURSORS: u8 = b'x';
 
 /// The key of the totals.
 pub(super) const TOTALS: &[u8] = b"n";
@@ -41,7 +43,7 @@ const INDEX_POSITION_BYTES: usize = 32;
 pub(super) struct EventLocation {
     /// The ordinal of its stream.
     pub(super) ordinal: u32,
-    /// Its number.
+    /// Its sequence number within the stream.
     pub(super) seq: u64,
 }
 
@@ -87,12 +89,12 @@ fn damaged() -> io::Error {
     )
 }
 
-pub(super) fn heads() -> (Vec<u8>, Vec<u8>) {
-    prefix_range(HEADS)
+pub(super) fn stream_header_range() -> (Vec<u8>, Vec<u8>) {
+    prefix_range(STREAM_HEADERS)
 }
 
-pub(super) fn head(ordinal: u32) -> Vec<u8> {
-    key(HEADS, &[&ordinal.to_be_bytes()])
+pub(super) fn stream_header_key(ordinal: u32) -> Vec<u8> {
+    key(STREAM_HEADERS, &[&ordinal.to_be_bytes()])
 }
 
 /// Returns the ordinal in the key of a stream header or of an export position.
@@ -104,26 +106,26 @@ pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
     reader.end().map(|()| ordinal)
 }
 
-pub(super) fn id(stream: StreamId) -> Vec<u8> {
-    key(IDS, &[&stream.0.to_be_bytes()])
+pub(super) fn stream_id_key(stream: StreamId) -> Vec<u8> {
+    key(STREAM_IDS, &[&stream.0.to_be_bytes()])
 }
 
-pub(super) fn id_value(ordinal: u32) -> Vec<u8> {
+pub(super) fn encode_ordinal(ordinal: u32) -> Vec<u8> {
     ordinal.to_be_bytes().to_vec()
 }
 
-pub(super) fn id_ordinal(value: &[u8]) -> io::Result<u32> {
+pub(super) fn decode_ordinal(value: &[u8]) -> io::Result<u32> {
     let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
     reader.end().map(|()| ordinal)
 }
 
-pub(super) fn events() -> (Vec<u8>, Vec<u8>) {
+pub(super) fn event_range() -> (Vec<u8>, Vec<u8>) {
     prefix_range(EVENTS)
 }
 
 /// Returns the key of an event. It sorts before all parts of the event.
-pub(super) fn event(location: EventLocation) -> Vec<u8> {
+pub(super) fn event_key(location: EventLocation) -> Vec<u8> {
     key(
         EVENTS,
         &[&location.ordinal.to_be_bytes(), &location.seq.to_be_bytes()],
@@ -147,8 +149,8 @@ pub(super) fn event_location(key: &[u8]) -> io::Result<EventLocation> {
 }
 
 /// Returns the range of the index by agent.
-pub(super) fn agents() -> (Vec<u8>, Vec<u8>) {
-    prefix_range(AGENTS)
+pub(super) fn agent_index_range() -> (Vec<u8>, Vec<u8>) {
+    prefix_range(AGENT_INDEX)
 }
 
 /// Returns the stored number of a kind: its index in [`EventKind::ALL`].
@@ -165,11 +167,11 @@ fn kind_number(kind: EventKind) -> u8 {
 }
 
 fn agent_kind(agent: InstanceUid, kind: EventKind) -> Vec<u8> {
-    key(AGENTS, &[agent.as_bytes(), &[kind_number(kind)]])
+    key(AGENT_INDEX, &[agent.as_bytes(), &[kind_number(kind)]])
 }
 
 /// Returns the index key of an event. Later positions have smaller keys.
-pub(super) fn agent(agent: InstanceUid, kind: EventKind, position: Position) -> Vec<u8> {
+pub(super) fn agent_index_key(agent: InstanceUid, kind: EventKind, position: Position) -> Vec<u8> {
     let mut out = agent_kind(agent, kind);
     out.extend_from_slice(&(!position.at_ms).to_be_bytes());
     out.extend_from_slice(&(!position.stream.0).to_be_bytes());
@@ -208,33 +210,36 @@ pub(super) fn agent_position(key: &[u8]) -> io::Result<Position> {
     })
 }
 
-pub(super) fn agent_value(ordinal: u32, fence: Fence) -> Vec<u8> {
+pub(super) fn encode_agent_value(ordinal: u32, fence: Fence) -> Vec<u8> {
     [&ordinal.to_be_bytes()[..], &fence.0.to_be_bytes()].concat()
 }
 
-pub(super) fn agent_numbers(value: &[u8]) -> io::Result<(u32, Fence)> {
+pub(super) fn decode_agent_value(value: &[u8]) -> io::Result<(u32, Fence)> {
     let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
     let fence = Fence(u64::from_be_bytes(reader.take()?));
     reader.end().map(|()| (ordinal, fence))
 }
 
-pub(super) fn time(at_ms: u64, location: EventLocation) -> Vec<u8> {
+pub(super) fn time_index_key(at_ms: u64, location: EventLocation) -> Vec<u8> {
     let (ordinal, seq) = (location.ordinal.to_be_bytes(), location.seq.to_be_bytes());
-    key(TIMES, &[&at_ms.to_be_bytes(), &ordinal, &seq])
+    key(TIME_INDEX, &[&at_ms.to_be_bytes(), &ordinal, &seq])
 }
 
 /// Returns the range of all events before `before_ms`.
-pub(super) fn times(before_ms: u64) -> (Vec<u8>, Vec<u8>) {
-    (vec![TIMES], key(TIMES, &[&before_ms.to_be_bytes()]))
+pub(super) fn time_range_before(before_ms: u64) -> (Vec<u8>, Vec<u8>) {
+    (
+        vec![TIME_INDEX],
+        key(TIME_INDEX, &[&before_ms.to_be_bytes()]),
+    )
 }
 
 /// Returns the range of all events, in the order of their times.
-pub(super) fn all_times() -> (Vec<u8>, Vec<u8>) {
-    prefix_range(TIMES)
+pub(super) fn time_index_range() -> (Vec<u8>, Vec<u8>) {
+    prefix_range(TIME_INDEX)
 }
 
-pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, EventLocation)> {
+pub(super) fn decode_time_key(key: &[u8]) -> io::Result<(u64, EventLocation)> {
     let mut reader = KeyReader {
         rest: key.get(1..).unwrap_or_default(),
     };
@@ -246,12 +251,12 @@ pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, EventLocation)> {
     reader.end().map(|()| (at_ms, location))
 }
 
-pub(super) fn document(hash: BodyHash) -> Vec<u8> {
+pub(super) fn document_key(hash: BodyHash) -> Vec<u8> {
     key(DOCUMENTS, &[&hash.0])
 }
 
-pub(super) fn count(hash: BodyHash) -> Vec<u8> {
-    key(COUNTS, &[&hash.0])
+pub(super) fn ref_count_key(hash: BodyHash) -> Vec<u8> {
+    key(REF_COUNTS, &[&hash.0])
 }
 
 /// How many events refer to a document, and its size if it is stored.
@@ -313,12 +318,12 @@ pub(super) struct SentCursor {
     pub(super) attempted: u64,
 }
 
-pub(super) fn sent(ordinal: u32) -> Vec<u8> {
-    key(SENT, &[&ordinal.to_be_bytes()])
+pub(super) fn sent_cursor_key(ordinal: u32) -> Vec<u8> {
+    key(SENT_CURSORS, &[&ordinal.to_be_bytes()])
 }
 
-pub(super) fn all_sent() -> (Vec<u8>, Vec<u8>) {
-    prefix_range(SENT)
+pub(super) fn sent_cursor_range() -> (Vec<u8>, Vec<u8>) {
+    prefix_range(SENT_CURSORS)
 }
 
 impl SentCursor {

@@ -1,6 +1,6 @@
 //! The history spool: events of this node on its own disk.
 //!
-//! The spool is a queue to Postgres. Without Postgres, it is the history itself.
+//! With Postgres, the spool buffers events until they are exported. Without Postgres, it is the only store of history.
 //!
 //! ```text
 //!  append ─▶ [ stream 3 │ 1 2 3 … appended ]   one stream for each start of the node, numbered from 1

@@ -1,4 +1,7 @@
-//! Opens a spool. Events of earlier starts are kept, and each start writes a new stream.
+//! Opens a spool, the node's local store of history events.
+//!
+//! Each run of the node appends to a new *stream* of numbered events. The streams of earlier runs are kept. A stream's
+//! *ordinal* is its number within the spool.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +21,7 @@ use crate::kv::{Kv, Op};
 use crate::parts;
 
 /// Number of stream headers that are read at a time.
-const HEADS_PAGE: usize = 256;
+const STREAMS_PER_READ: usize = 256;
 
 /// Limits on the work that is done at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +51,7 @@ pub struct Stream {
     pub node: NodeId,
 }
 
-/// The history of this node since its start, and the events that earlier starts left. Only one process may open it.
+/// The history events that this node has recorded, in this run and in earlier ones. Only one process may open it.
 #[derive(Debug)]
 pub struct Spool {
     pub(super) kv: Arc<dyn Kv>,
@@ -57,19 +60,20 @@ pub struct Spool {
     pub(super) ordinal: u32,
     /// The number of the last event of the current stream that survives a crash.
     pub(super) flushed: AtomicU64,
-    /// State that changes with the store. Every change of the store holds the lock, because counts and totals are
-    /// read and written back.
+    /// The lock is held during every write to the store, because a write reads the counts and totals and stores their
+    /// new values.
     pub(super) writer: Mutex<WriteState>,
-    /// Readers of values with several parts hold a read lock, removals a write lock. Appends need neither.
-    pub(super) reading: RwLock<()>,
+    /// Prevents a value with several parts from being removed while it is read. Reads take the shared lock, removals
+    /// take the exclusive lock, and appends take neither.
+    pub(super) removal_lock: RwLock<()>,
 }
 
-/// State that changes with the store.
+/// In-memory state that is updated together with each write to the store.
 #[derive(Debug)]
 pub(super) struct WriteState {
     /// The number of the last event appended to the current stream.
     pub(super) appended: u64,
-    /// How often events were removed.
+    /// Number of removal operations so far. The exporter uses it to detect concurrent removals.
     pub(super) removals: u64,
     pub(super) totals: Totals,
     pub(super) shrinking: ShrinkState,
@@ -89,17 +93,20 @@ impl Spool {
         stream: StreamId,
         limits: SpoolLimits,
     ) -> io::Result<Self> {
-        if kv.get(&keys::id(stream))?.is_some() {
+        if kv.get(&keys::stream_id_key(stream))?.is_some() {
             return Err(io::Error::new(
                 io::ErrorKind::AlreadyExists,
                 format!("the history spool already has a stream {stream}"),
             ));
         }
-        let ordinal = prepare(&*kv)?;
+        let ordinal = remove_empty_streams(&*kv)?;
         let current = Stream { id: stream, node };
-        let mut ops = vec![Op::Put(keys::id(stream), keys::id_value(ordinal))];
+        let mut ops = vec![Op::Put(
+            keys::stream_id_key(stream),
+            keys::encode_ordinal(ordinal),
+        )];
         let head = encode(EnvelopeKind::HistoryStream, &current)?;
-        parts::put_new(&mut ops, &keys::head(ordinal), &head)?;
+        parts::put_new(&mut ops, &keys::stream_header_key(ordinal), &head)?;
         kv.batch(ops)?;
         // events of the previous process can be read and exported, so they must not be lost afterwards
         kv.flush()?;
@@ -107,7 +114,7 @@ impl Spool {
             Some(totals) => Totals::read(&totals)?,
             None => Totals::default(),
         };
-        let sent = read_sent(&*kv)?;
+        let sent = read_sent_cursors(&*kv)?;
         Ok(Self {
             kv,
             limits,
@@ -121,7 +128,7 @@ impl Spool {
                 shrinking: ShrinkState::default(),
                 sent,
             }),
-            reading: RwLock::default(),
+            removal_lock: RwLock::default(),
         })
     }
 
@@ -136,7 +143,7 @@ impl Spool {
     /// Fails if the store fails.
     pub fn streams(&self, limit: usize) -> io::Result<Vec<Stream>> {
         let mut streams = Vec::new();
-        for_each_head(&*self.kv, |_, stream| {
+        for_each_stream(&*self.kv, |_, stream| {
             streams.push(stream);
             Ok(streams.len() < limit)
         })?;
@@ -154,7 +161,7 @@ impl Spool {
         self.writer.lock().totals.bytes
     }
 
-    /// Returns how often events were removed, for any reason.
+    /// Returns the number of removal operations since the spool was opened.
     pub(crate) fn removals(&self) -> u64 {
         self.writer.lock().removals
     }
@@ -169,11 +176,11 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn oldest_at_ms(&self) -> io::Result<Option<u64>> {
-        let (from, to) = keys::all_times();
+        let (from, to) = keys::time_index_range();
         let first = self.kv.range(&from, &to, 1)?;
         first
             .first()
-            .map(|(key, _)| keys::time_of(key).map(|(at_ms, _)| at_ms))
+            .map(|(key, _)| keys::decode_time_key(key).map(|(at_ms, _)| at_ms))
             .transpose()
     }
 
@@ -182,11 +189,11 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn latest(&self) -> io::Result<Option<Position>> {
-        let end = keys::event(EventLocation {
+        let end = keys::event_key(EventLocation {
             ordinal: self.ordinal,
             seq: self.flushed() + 1,
         });
-        let Some((key, _)) = self.kv.last(&keys::events().0, &end)? else {
+        let Some((key, _)) = self.kv.last(&keys::event_range().0, &end)? else {
             return Ok(None);
         };
         let location = keys::event_location(&key)?;
@@ -201,20 +208,20 @@ impl Spool {
 
     /// Returns the stream with this ordinal.
     pub(super) fn stream(&self, ordinal: u32) -> io::Result<Option<Stream>> {
-        let head = parts::get(&*self.kv, &keys::head(ordinal))?;
+        let head = parts::get(&*self.kv, &keys::stream_header_key(ordinal))?;
         head.map(|head| decode(EnvelopeKind::HistoryStream, &head))
             .transpose()
     }
 
     /// Returns the ordinal of a stream.
     pub(super) fn ordinal(&self, stream: StreamId) -> io::Result<Option<u32>> {
-        let value = self.kv.get(&keys::id(stream))?;
-        value.map(|value| keys::id_ordinal(&value)).transpose()
+        let value = self.kv.get(&keys::stream_id_key(stream))?;
+        value.map(|value| keys::decode_ordinal(&value)).transpose()
     }
 
     /// Returns the highest event number that may be read from a stream. The current stream is readable up to its last
     /// flush; earlier streams have no limit.
-    pub(super) fn readable(&self, ordinal: u32) -> u64 {
+    pub(super) fn last_readable_seq(&self, ordinal: u32) -> u64 {
         if ordinal == self.ordinal {
             self.flushed()
         } else {
@@ -224,17 +231,17 @@ impl Spool {
 }
 
 /// Removes streams without events. Returns the ordinal of the next stream.
-fn prepare(kv: &dyn Kv) -> io::Result<u32> {
+fn remove_empty_streams(kv: &dyn Kv) -> io::Result<u32> {
     let mut next = 0;
     let mut ops = Vec::new();
-    for_each_head(kv, |ordinal, stream| {
+    for_each_stream(kv, |ordinal, stream| {
         next = ordinal
             .checked_add(1)
             .ok_or_else(|| io::Error::other("the spool has no free stream number"))?;
         if is_empty(kv, ordinal)? {
-            forget(kv, &mut ops, ordinal, stream.id)?;
+            remove_stream(kv, &mut ops, ordinal, stream.id)?;
         }
-        if ops.len() >= HEADS_PAGE {
+        if ops.len() >= STREAMS_PER_READ {
             kv.batch(std::mem::take(&mut ops))?;
         }
         Ok(true)
@@ -245,41 +252,41 @@ fn prepare(kv: &dyn Kv) -> io::Result<u32> {
 
 /// Returns whether a stream has no events.
 pub(super) fn is_empty(kv: &dyn Kv, ordinal: u32) -> io::Result<bool> {
-    let first = keys::event(EventLocation { ordinal, seq: 0 });
+    let first = keys::event_key(EventLocation { ordinal, seq: 0 });
     Ok(kv.range(&first, &keys::events_end(ordinal), 1)?.is_empty())
 }
 
 /// Adds the changes that remove a stream.
-pub(super) fn forget(
+pub(super) fn remove_stream(
     kv: &dyn Kv,
     ops: &mut Vec<Op>,
     ordinal: u32,
     stream: StreamId,
 ) -> io::Result<()> {
-    parts::remove(kv, ops, &keys::head(ordinal))?;
-    ops.push(Op::Remove(keys::id(stream)));
-    ops.push(Op::Remove(keys::sent(ordinal)));
+    parts::remove(kv, ops, &keys::stream_header_key(ordinal))?;
+    ops.push(Op::Remove(keys::stream_id_key(stream)));
+    ops.push(Op::Remove(keys::sent_cursor_key(ordinal)));
     Ok(())
 }
 
-fn for_each_head(
+fn for_each_stream(
     kv: &dyn Kv,
-    mut each: impl FnMut(u32, Stream) -> io::Result<bool>,
+    mut visit: impl FnMut(u32, Stream) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let (from, to) = keys::heads();
+    let (from, to) = keys::stream_header_range();
     parts::walk(kv, &from, &to, |key, value| {
-        each(
+        visit(
             keys::ordinal(key)?,
             decode(EnvelopeKind::HistoryStream, &value)?,
         )
     })
 }
 
-fn read_sent(kv: &dyn Kv) -> io::Result<BTreeMap<u32, SentCursor>> {
-    let (mut from, to) = keys::all_sent();
+fn read_sent_cursors(kv: &dyn Kv) -> io::Result<BTreeMap<u32, SentCursor>> {
+    let (mut from, to) = keys::sent_cursor_range();
     let mut sent = BTreeMap::new();
     loop {
-        let page = kv.range(&from, &to, HEADS_PAGE)?;
+        let page = kv.range(&from, &to, STREAMS_PER_READ)?;
         let Some((last, _)) = page.last() else {
             return Ok(sent);
         };

@@ -1,4 +1,4 @@
-//! Returns pages of the history of one agent, newest first.
+//! Reads pages of one agent's history from the spool, newest first.
 //!
 //! The index by agent and kind holds exactly the requested entries, so the cost of a page does not depend on the size
 //! of the spool.
@@ -36,14 +36,14 @@ impl IndexCursor {
         };
         let from = newest.map(|at_ms| keys::agent_from(query.agent, kind, at_ms));
         let below = query.below.map(|below| {
-            let mut key = keys::agent(query.agent, kind, below);
+            let mut key = keys::agent_index_key(query.agent, kind, below);
             key.push(0);
             key
         });
         let to = keys::agent_to(query.agent, kind, query.since_ms.unwrap_or(0));
         Self {
             kind,
-            // no event is older than the smallest time
+            // with `until_ms` at zero, no event can match, so the range is empty
             from: from.map_or_else(|| to.clone(), |from| from.max(below.unwrap_or_default())),
             to,
             buffered: VecDeque::new(),
@@ -61,7 +61,7 @@ impl IndexCursor {
                 Some(_) | None => self.from.clone_from(&self.to),
             }
             for (key, value) in page {
-                let (ordinal, _) = keys::agent_numbers(&value)?;
+                let (ordinal, _) = keys::decode_agent_value(&value)?;
                 self.buffered
                     .push_back((keys::agent_position(&key)?, ordinal));
             }
@@ -103,28 +103,28 @@ impl Spool {
             .map(|kind| IndexCursor::new(query, kind))
             .collect();
         let mut nodes = BTreeMap::new();
-        let mut found = PartialPage::default();
+        let mut result = PartialPage::default();
         let mut bytes = 0;
         for _ in 0..SCANNED_ENTRIES_MAX {
             let Some((kind, position, ordinal)) = next_location(self, &mut kinds)? else {
-                found.next = None;
-                return Ok(found);
+                result.next = None;
+                return Ok(result);
             };
-            if position.seq <= self.readable(ordinal)
+            if position.seq <= self.last_readable_seq(ordinal)
                 && let Some(item) = self.item(&mut nodes, kind, position, ordinal)?
             {
                 bytes += item.body.len();
-                if bytes > PAGE_BYTES_MAX && !found.items.is_empty() {
-                    return Ok(found);
+                if bytes > PAGE_BYTES_MAX && !result.items.is_empty() {
+                    return Ok(result);
                 }
-                found.items.push(item);
+                result.items.push(item);
             }
-            found.next = Some(position);
-            if found.items.len() == limit {
+            result.next = Some(position);
+            if result.items.len() == limit {
                 break;
             }
         }
-        Ok(found)
+        Ok(result)
     }
 
     /// Returns the item at a position, if it still exists.

@@ -9,14 +9,14 @@ use ampora_raft::ids::BodyHash;
 use super::keys::{self, EventLocation};
 use super::open::Spool;
 use crate::codec::{EnvelopeKind, decode};
-use crate::history::event::{Document, Event, Spooled, StreamId};
+use crate::history::event::{Document, Event, SpooledEvent, StreamId};
 use crate::parts;
 
 /// A range of a stream, with the documents that it refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
     /// The events, sorted by number.
-    pub events: Vec<Spooled>,
+    pub events: Vec<SpooledEvent>,
     /// The documents, each once. Missing ones are left out.
     pub documents: Vec<Document>,
 }
@@ -33,7 +33,7 @@ impl Spool {
         after: u64,
         events_max: usize,
         bytes_max: usize,
-    ) -> io::Result<Vec<Spooled>> {
+    ) -> io::Result<Vec<SpooledEvent>> {
         Ok(self
             .page(stream, after, events_max, bytes_max, false)?
             .events)
@@ -43,7 +43,7 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn read_whole(
+    pub fn read_with_documents(
         &self,
         stream: StreamId,
         after: u64,
@@ -65,38 +65,38 @@ impl Spool {
         let Some(ordinal) = self.ordinal(stream)? else {
             return Ok(page);
         };
-        let end = self.readable(ordinal);
+        let end = self.last_readable_seq(ordinal);
         if events_max == 0 || after >= end {
             return Ok(page);
         }
-        let from = keys::event(EventLocation {
+        let from = keys::event_key(EventLocation {
             ordinal,
             seq: after + 1,
         });
-        let to = keys::event(EventLocation {
+        let to = keys::event_key(EventLocation {
             ordinal,
             seq: end + 1,
         });
         let mut bytes = 0;
-        let mut seen = BTreeSet::new();
-        let _reading = self.reading.read();
+        let mut included_documents = BTreeSet::new();
+        let _reading = self.removal_lock.read();
         parts::walk(&*self.kv, &from, &to, |key, value| {
             let location = keys::event_location(key)?;
             let event: Event = decode(EnvelopeKind::SpooledEvent, &value)?;
             bytes += value.len();
             let mut document = None;
             if let (true, Some(hash)) = (with_documents, event.document)
-                && !seen.contains(&hash)
+                && !included_documents.contains(&hash)
             {
-                document = self.document_of(hash)?;
+                document = self.load_document(hash)?;
                 bytes += document.as_ref().map_or(0, |it| it.body.len());
             }
             if bytes > bytes_max && !page.events.is_empty() {
                 return Ok(false);
             }
-            seen.extend(event.document);
+            included_documents.extend(event.document);
             page.documents.extend(document);
-            page.events.push(Spooled {
+            page.events.push(SpooledEvent {
                 seq: location.seq,
                 event,
             });
@@ -110,12 +110,12 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        let _reading = self.reading.read();
-        self.document_of(hash)
+        let _reading = self.removal_lock.read();
+        self.load_document(hash)
     }
 
-    fn document_of(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        let Some(text) = parts::get(&*self.kv, &keys::document(hash))? else {
+    fn load_document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
+        let Some(text) = parts::get(&*self.kv, &keys::document_key(hash))? else {
             return Ok(None);
         };
         let body = String::from_utf8(text)
@@ -128,18 +128,21 @@ impl Spool {
 
     /// Returns an event.
     pub(super) fn event(&self, location: EventLocation) -> io::Result<Option<Event>> {
-        let _reading = self.reading.read();
-        Ok(self.event_of(location)?.map(|(event, _)| event))
+        let _reading = self.removal_lock.read();
+        Ok(self.event_with_size(location)?.map(|(event, _)| event))
     }
 
     /// Returns an event and its stored size.
-    pub(super) fn event_of(&self, location: EventLocation) -> io::Result<Option<(Event, usize)>> {
-        let Some(sealed) = parts::get(&*self.kv, &keys::event(location))? else {
+    pub(super) fn event_with_size(
+        &self,
+        location: EventLocation,
+    ) -> io::Result<Option<(Event, usize)>> {
+        let Some(encoded) = parts::get(&*self.kv, &keys::event_key(location))? else {
             return Ok(None);
         };
         Ok(Some((
-            decode(EnvelopeKind::SpooledEvent, &sealed)?,
-            sealed.len(),
+            decode(EnvelopeKind::SpooledEvent, &encoded)?,
+            encoded.len(),
         )))
     }
 }

@@ -5,12 +5,12 @@ use std::io;
 
 use super::change::{LocatedEvent, SpoolBatch};
 use super::keys::{self, EventLocation};
-use super::open::{Spool, WriteState, forget, is_empty};
+use super::open::{Spool, WriteState, is_empty, remove_stream};
 use crate::codec::{EnvelopeKind, decode};
 use crate::history::event::{Event, StreamId};
 use crate::parts;
 
-/// Events that are removed at a time. Appends run in between.
+/// Number of events that are removed under one lock. Appends can run between two such chunks.
 const CHUNK_EVENTS: usize = 256;
 
 /// Bytes of events that are held in memory for removal. One event may exceed it.
@@ -56,14 +56,15 @@ impl Spool {
         let from = EventLocation { ordinal, seq: 0 };
         let upto = EventLocation {
             ordinal,
-            seq: upto.min(self.readable(ordinal)),
+            seq: upto.min(self.last_readable_seq(ordinal)),
         };
-        for _ in 0..self.chunks() {
+        for _ in 0..self.chunks_per_step() {
             let mut writer = self.writer.lock();
-            let candidates = self.oldest(from, upto, self.chunk(), |_| RemovalChoice::Take)?;
+            let candidates =
+                self.select_oldest(from, upto, self.events_per_chunk(), |_| RemovalChoice::Take)?;
             removed.more = !candidates.is_empty();
             if !removed.more {
-                self.forget_empty(&mut writer, ordinal)?;
+                self.remove_stream_if_empty(&mut writer, ordinal)?;
                 break;
             }
             removed.events += candidates.len() as u64;
@@ -79,18 +80,18 @@ impl Spool {
     /// Fails if the store fails.
     pub fn expire(&self, before_ms: u64) -> io::Result<RemovalResult> {
         let mut removed = RemovalResult::default();
-        let (from, to) = keys::times(before_ms);
-        for _ in 0..self.chunks() {
+        let (from, to) = keys::time_range_before(before_ms);
+        for _ in 0..self.chunks_per_step() {
             let mut writer = self.writer.lock();
-            let page = self.kv.range(&from, &to, self.chunk())?;
+            let page = self.kv.range(&from, &to, self.events_per_chunk())?;
             removed.more = !page.is_empty();
             if !removed.more {
                 break;
             }
             let mut candidates = Vec::new();
             for (key, _) in page {
-                let (_, location) = keys::time_of(&key)?;
-                candidates.push(self.candidate(location)?.ok_or_else(missing)?);
+                let (_, location) = keys::decode_time_key(&key)?;
+                candidates.push(self.candidate(location)?.ok_or_else(dangling_index_error)?);
             }
             removed.events += candidates.len() as u64;
             self.remove(&mut writer, &candidates)?;
@@ -99,13 +100,16 @@ impl Spool {
     }
 
     /// Returns the number of events of one chunk.
-    pub(super) fn chunk(&self) -> usize {
+    pub(super) fn events_per_chunk(&self) -> usize {
         CHUNK_EVENTS.min(self.limits.step_events).max(1)
     }
 
     /// Returns the number of chunks of one step.
-    pub(super) fn chunks(&self) -> usize {
-        self.limits.step_events.div_ceil(self.chunk()).max(1)
+    pub(super) fn chunks_per_step(&self) -> usize {
+        self.limits
+            .step_events
+            .div_ceil(self.events_per_chunk())
+            .max(1)
     }
 
     /// Returns an event for removal.
@@ -113,7 +117,7 @@ impl Spool {
         &self,
         location: EventLocation,
     ) -> io::Result<Option<RemovalCandidate>> {
-        let found = self.event_of(location)?;
+        let found = self.event_with_size(location)?;
         Ok(found.map(|(event, bytes)| RemovalCandidate {
             location,
             event,
@@ -121,14 +125,14 @@ impl Spool {
         }))
     }
 
-    /// Returns the first events after `from`, up to `upto`, that `pick` selects: one chunk, or fewer if they are
-    /// large. To remove them, the caller must hold the writer lock from here on.
-    pub(super) fn oldest(
+    /// Returns the first events after `from`, up to `upto`, that `choose` selects: one chunk, or fewer if they are
+    /// large. The caller must hold the writer lock from this call until it has removed them.
+    pub(super) fn select_oldest(
         &self,
         from: EventLocation,
         upto: EventLocation,
         limit: usize,
-        mut pick: impl FnMut(&RemovalCandidate) -> RemovalChoice,
+        mut choose: impl FnMut(&RemovalCandidate) -> RemovalChoice,
     ) -> io::Result<Vec<RemovalCandidate>> {
         let mut candidates = Vec::new();
         let mut held_bytes = 0;
@@ -138,15 +142,15 @@ impl Spool {
         };
         parts::walk(
             &*self.kv,
-            &keys::event(from),
-            &keys::event(to),
+            &keys::event_key(from),
+            &keys::event_key(to),
             |key, value| {
                 let candidate = RemovalCandidate {
                     location: keys::event_location(key)?,
                     event: decode(EnvelopeKind::SpooledEvent, &value)?,
                     bytes: value.len(),
                 };
-                match pick(&candidate) {
+                match choose(&candidate) {
                     RemovalChoice::Take => {
                         held_bytes += candidate.bytes;
                         candidates.push(candidate);
@@ -168,55 +172,55 @@ impl Spool {
     ) -> io::Result<()> {
         writer.removals += 1;
         let mut streams = BTreeMap::new();
-        let mut change = SpoolBatch::new(self, writer);
+        let mut batch = SpoolBatch::new(self, writer);
         for candidate in candidates {
             let ordinal = candidate.location.ordinal;
             let stream = match streams.get(&ordinal) {
                 Some(stream) => *stream,
                 None => {
-                    let stream = self.stream(ordinal)?.ok_or_else(missing)?.id;
+                    let stream = self.stream(ordinal)?.ok_or_else(dangling_index_error)?.id;
                     streams.insert(ordinal, stream);
                     stream
                 }
             };
             let document = match candidate.event.document {
-                Some(hash) => change.freed_bytes(hash)?,
+                Some(hash) => batch.freed_bytes(hash)?,
                 None => None,
             };
-            if change.is_full(SpoolBatch::cost(candidate.bytes, document)) {
-                self.commit_removal(&mut change, writer)?;
+            if batch.is_full(SpoolBatch::cost(candidate.bytes, document)) {
+                self.commit_removal(&mut batch, writer)?;
             }
-            change.remove(&LocatedEvent {
+            batch.remove(&LocatedEvent {
                 location: candidate.location,
                 stream,
                 event: &candidate.event,
                 bytes: candidate.bytes,
             })?;
         }
-        self.commit_removal(&mut change, writer)?;
+        self.commit_removal(&mut batch, writer)?;
         let ordinals: BTreeSet<u32> = streams.into_keys().collect();
         for ordinal in ordinals {
-            self.forget_empty(writer, ordinal)?;
+            self.remove_stream_if_empty(writer, ordinal)?;
         }
         Ok(())
     }
 
     fn commit_removal(
         &self,
-        change: &mut SpoolBatch<'_>,
+        batch: &mut SpoolBatch<'_>,
         writer: &mut WriteState,
     ) -> io::Result<()> {
-        let _exclusive = self.reading.write();
-        change.commit(writer)
+        let _exclusive = self.removal_lock.write();
+        batch.commit(writer)
     }
 
-    fn forget_empty(&self, writer: &mut WriteState, ordinal: u32) -> io::Result<()> {
+    fn remove_stream_if_empty(&self, writer: &mut WriteState, ordinal: u32) -> io::Result<()> {
         if ordinal == self.ordinal || !is_empty(&*self.kv, ordinal)? {
             return Ok(());
         }
         if let Some(stream) = self.stream(ordinal)? {
             let mut ops = Vec::new();
-            forget(&*self.kv, &mut ops, ordinal, stream.id)?;
+            remove_stream(&*self.kv, &mut ops, ordinal, stream.id)?;
             self.kv.batch(ops)?;
         }
         writer.sent.remove(&ordinal);
@@ -224,7 +228,7 @@ impl Spool {
     }
 }
 
-fn missing() -> io::Error {
+fn dangling_index_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "an index of the history spool refers to a missing event or stream",

@@ -1,6 +1,7 @@
-//! Keeps a spool within its size limit.
+//! Keeps a spool (the node's local history files) within its size limit.
 //!
-//! It first removes all but the last event of each agent and kind, then the oldest events.
+//! Depending on the policy, shrinking first *collapses* the spool: it removes all but the newest event per agent and
+//! kind. If the spool is still too large, it removes the oldest events.
 
 use std::io;
 
@@ -29,8 +30,8 @@ pub struct ShrinkResult {
     pub collapsed: u64,
     /// Events that were removed because they were the oldest.
     pub dropped: u64,
-    /// Events that were removed in either way but are stored in the sink. They can be missing only from an agent's
-    /// latest state.
+    /// Events that were removed after the sink had stored them. They are not lost, but the sink's latest state of an
+    /// agent may not reflect them.
     pub exported: u64,
     /// Whether the spool is still too large.
     pub more: bool,
@@ -50,7 +51,7 @@ pub(super) enum ShrinkState {
         /// The next key to examine.
         from: Vec<u8>,
         /// The newest event so far for the agent and kind being scanned.
-        best: Option<LatestEvent>,
+        newest: Option<LatestEvent>,
     },
     /// Removing the oldest events, except those that may be on their way to a sink.
     Dropping {
@@ -92,14 +93,14 @@ impl RemovedCounts {
 impl Spool {
     /// Announces that the events of a stream up to `upto` are about to be sent to a sink.
     ///
-    /// Shrinking does not remove them until [`Spool::sent`] reports the result, so that no event is both stored in
-    /// the sink and counted as lost. The announcement is durable when the function returns, because a crash may come
+    /// Shrinking does not remove them until [`Spool::confirm_sent`] reports the result, so that no event is both stored
+    /// in the sink and counted as lost. The announcement is durable when the function returns, because a crash may come
     /// before the sink responds. Appended events are flushed with it.
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn sending(&self, stream: StreamId, upto: u64) -> io::Result<()> {
-        self.note_sent(stream, |sent| sent.attempted = sent.attempted.max(upto))?;
+    pub fn mark_sending(&self, stream: StreamId, upto: u64) -> io::Result<()> {
+        self.update_sent_cursor(stream, |sent| sent.attempted = sent.attempted.max(upto))?;
         self.flush().map(drop)
     }
 
@@ -108,8 +109,8 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
-        self.note_sent(stream, |sent| {
+    pub fn confirm_sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
+        self.update_sent_cursor(stream, |sent| {
             *sent = SentCursor {
                 confirmed: upto,
                 attempted: upto,
@@ -117,7 +118,11 @@ impl Spool {
         })
     }
 
-    fn note_sent(&self, stream: StreamId, change: impl FnOnce(&mut SentCursor)) -> io::Result<()> {
+    fn update_sent_cursor(
+        &self,
+        stream: StreamId,
+        change: impl FnOnce(&mut SentCursor),
+    ) -> io::Result<()> {
         let mut writer = self.writer.lock();
         let Some(ordinal) = self.ordinal(stream)? else {
             return Ok(());
@@ -126,7 +131,7 @@ impl Spool {
         let mut sent = before.unwrap_or_default();
         change(&mut sent);
         if before.unwrap_or_default() != sent {
-            let op = Op::Put(keys::sent(ordinal), sent.value());
+            let op = Op::Put(keys::sent_cursor_key(ordinal), sent.value());
             self.kv.batch(vec![op])?;
             writer.sent.insert(ordinal, sent);
         }
@@ -140,13 +145,13 @@ impl Spool {
     /// Fails if the store fails. Some events may have been removed then.
     pub fn shrink_to(&self, cap: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
         let mut shrunk = ShrinkResult::default();
-        for _ in 0..self.chunks() {
+        for _ in 0..self.chunks_per_step() {
             let mut writer = self.writer.lock();
-            let goal = match writer.shrinking {
+            let target_bytes = match writer.shrinking {
                 ShrinkState::Idle => cap,
                 ShrinkState::Collapsing { .. } | ShrinkState::Dropping { .. } => cap - cap / 8,
             };
-            shrunk.more = writer.totals.bytes > goal;
+            shrunk.more = writer.totals.bytes > target_bytes;
             if !shrunk.more {
                 writer.shrinking = ShrinkState::Idle;
                 break;
@@ -155,8 +160,8 @@ impl Spool {
                 ShrinkState::Idle => {
                     writer.shrinking = initial_state(policy);
                 }
-                ShrinkState::Collapsing { from, best } => {
-                    let removed = self.collapse(&mut writer, from, best)?;
+                ShrinkState::Collapsing { from, newest } => {
+                    let removed = self.collapse(&mut writer, from, newest)?;
                     shrunk.exported += removed.exported;
                     shrunk.collapsed += removed.lost;
                 }
@@ -183,11 +188,11 @@ impl Spool {
         &self,
         writer: &mut WriteState,
         from: Vec<u8>,
-        mut best: Option<LatestEvent>,
+        mut newest: Option<LatestEvent>,
     ) -> io::Result<RemovedCounts> {
-        let (start, to) = keys::agents();
+        let (start, to) = keys::agent_index_range();
         let from = if from.is_empty() { start } else { from };
-        let page = self.kv.range(&from, &to, self.chunk())?;
+        let page = self.kv.range(&from, &to, self.events_per_chunk())?;
         let Some((last, _)) = page.last() else {
             let from = EventLocation { ordinal: 0, seq: 0 };
             writer.shrinking = ShrinkState::Dropping { from };
@@ -198,32 +203,32 @@ impl Spool {
         for (key, value) in &page {
             let group = keys::agent_group(key)?;
             let position = keys::agent_position(key)?;
-            let (ordinal, fence) = keys::agent_numbers(value)?;
+            let (ordinal, fence) = keys::decode_agent_value(value)?;
             let location = EventLocation {
                 ordinal,
                 seq: position.seq,
             };
             let rank = (fence, position.at_ms, location);
-            let superseded = match &mut best {
-                Some(best) if best.group == group => {
-                    let smaller = best.rank.min(rank);
-                    best.rank = best.rank.max(rank);
+            let superseded = match &mut newest {
+                Some(newest) if newest.group == group => {
+                    let smaller = newest.rank.min(rank);
+                    newest.rank = newest.rank.max(rank);
                     smaller.2
                 }
                 Some(_) | None => {
                     let group = group.to_vec();
-                    best = Some(LatestEvent { group, rank });
+                    newest = Some(LatestEvent { group, rank });
                     continue;
                 }
             };
-            if !in_doubt(writer, superseded) {
-                // the best event so far may have been exported and removed meanwhile
+            if !is_in_flight(writer, superseded) {
+                // the newest event so far may have been exported and removed meanwhile
                 candidates.extend(self.candidate(superseded)?);
             }
         }
         let removed = RemovedCounts::count(writer, &candidates);
         self.remove(writer, &candidates)?;
-        writer.shrinking = ShrinkState::Collapsing { from: next, best };
+        writer.shrinking = ShrinkState::Collapsing { from: next, newest };
         Ok(removed)
     }
 
@@ -232,20 +237,20 @@ impl Spool {
         &self,
         writer: &mut WriteState,
         from: EventLocation,
-        goal: u64,
+        target_bytes: u64,
     ) -> io::Result<RemovedCounts> {
         let mut remaining_bytes = writer.totals.bytes;
-        let mut seen = from;
+        let mut last_examined = from;
         let upto = EventLocation {
             ordinal: u32::MAX,
             seq: 0,
         };
-        let candidates = self.oldest(from, upto, self.chunk(), |candidate| {
-            if remaining_bytes <= goal {
+        let candidates = self.select_oldest(from, upto, self.events_per_chunk(), |candidate| {
+            if remaining_bytes <= target_bytes {
                 return RemovalChoice::Stop;
             }
-            seen = candidate.location;
-            if in_doubt(writer, candidate.location) {
+            last_examined = candidate.location;
+            if is_in_flight(writer, candidate.location) {
                 return RemovalChoice::Leave;
             }
             remaining_bytes = remaining_bytes.saturating_sub(candidate.bytes as u64);
@@ -256,7 +261,9 @@ impl Spool {
         }
         let removed = RemovedCounts::count(writer, &candidates);
         self.remove(writer, &candidates)?;
-        writer.shrinking = ShrinkState::Dropping { from: seen };
+        writer.shrinking = ShrinkState::Dropping {
+            from: last_examined,
+        };
         Ok(removed)
     }
 }
@@ -265,7 +272,7 @@ fn initial_state(policy: ShrinkPolicy) -> ShrinkState {
     match policy {
         ShrinkPolicy::Collapse => ShrinkState::Collapsing {
             from: Vec::new(),
-            best: None,
+            newest: None,
         },
         ShrinkPolicy::Oldest => ShrinkState::Dropping {
             from: EventLocation { ordinal: 0, seq: 0 },
@@ -274,7 +281,7 @@ fn initial_state(policy: ShrinkPolicy) -> ShrinkState {
 }
 
 /// Returns whether an event may be on its way to the sink.
-fn in_doubt(writer: &WriteState, location: EventLocation) -> bool {
+fn is_in_flight(writer: &WriteState, location: EventLocation) -> bool {
     writer
         .sent
         .get(&location.ordinal)

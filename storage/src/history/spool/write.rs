@@ -23,25 +23,25 @@ impl Spool {
     /// Fails if the store fails. Some of the first events may have been added then. Fails before adding anything if
     /// an event or document exceeds its limit, or if a document is empty.
     pub fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
-        check(events, documents)?;
+        check_sizes(events, documents)?;
         let documents: BTreeMap<BodyHash, &Document> = documents
             .iter()
             .map(|document| (document.hash, document))
             .collect();
         let mut writer = self.writer.lock();
-        let mut change = SpoolBatch::new(self, &writer);
+        let mut batch = SpoolBatch::new(self, &writer);
         let mut seq = writer.appended;
         for event in events {
-            let sealed = encode(EnvelopeKind::SpooledEvent, event)?;
+            let encoded = encode(EnvelopeKind::SpooledEvent, event)?;
             let mut document = None;
             if let Some(hash) = event.document
-                && !change.is_stored(hash)?
+                && !batch.is_stored(hash)?
             {
                 document = documents.get(&hash).copied();
             }
-            let cost = SpoolBatch::cost(sealed.len(), document.map(|it| it.body.len()));
-            if change.is_full(cost) {
-                change.commit(&mut writer)?;
+            let cost = SpoolBatch::cost(encoded.len(), document.map(|it| it.body.len()));
+            if batch.is_full(cost) {
+                batch.commit(&mut writer)?;
                 writer.appended = seq;
             }
             seq += 1;
@@ -52,11 +52,11 @@ impl Spool {
                 },
                 stream: self.current.id,
                 event,
-                bytes: sealed.len(),
+                bytes: encoded.len(),
             };
-            change.add(&located, &sealed, document)?;
+            batch.add(&located, &encoded, document)?;
         }
-        change.commit(&mut writer)?;
+        batch.commit(&mut writer)?;
         writer.appended = seq;
         Ok(())
     }
@@ -73,19 +73,19 @@ impl Spool {
     }
 }
 
-fn check(events: &[Event], documents: &[Document]) -> io::Result<()> {
+fn check_sizes(events: &[Event], documents: &[Document]) -> io::Result<()> {
     let largest = events.iter().map(|event| event.body.len()).max();
     if let Some(bytes) = largest.filter(|bytes| *bytes > EVENT_BYTES_MAX) {
-        return Err(refused(format!("an event of {bytes} bytes")));
+        return Err(invalid_size_error(format!("an event of {bytes} bytes")));
     }
     let mut sizes = documents.iter().map(|document| document.body.len());
     if let Some(bytes) = sizes.find(|bytes| *bytes == 0 || *bytes > DOCUMENT_BYTES_MAX) {
-        return Err(refused(format!("a document of {bytes} bytes")));
+        return Err(invalid_size_error(format!("a document of {bytes} bytes")));
     }
     Ok(())
 }
 
-fn refused(what: String) -> io::Error {
+fn invalid_size_error(what: String) -> io::Error {
     let message = format!("{what} cannot be stored in history");
     io::Error::new(io::ErrorKind::InvalidInput, message)
 }

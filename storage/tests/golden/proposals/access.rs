@@ -1,4 +1,4 @@
-//! Proposals about tokens and about reading secrets.
+//! Sample proposals that manage tokens, and proposals that record a read of data that may contain secrets.
 
 use super::*;
 

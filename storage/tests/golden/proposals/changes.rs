@@ -1,4 +1,4 @@
-//! Proposals about agents, retention and rollouts.
+//! Sample proposals that concern agents, retention and rollouts.
 
 use ampora_raft::ids::{DispatchId, Fence, RolloutId};
 use ampora_raft::proposal::*;

@@ -1,4 +1,4 @@
-//! Proposals about cluster members.
+//! Sample proposals that concern cluster members.
 
 use ampora_raft::ids::{DispatchId, Epoch, Fence, NodeId};
 use ampora_raft::proposal::{Entry, NoteClock, NoteProgress, NoteVersionRead, Proposal};
@@ -34,7 +34,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         dispatch: DispatchId(7),
         cursor: None,
     };
-    let mut all = vec![
+    let mut samples = vec![
         Proposal::LeaderStart { grace_ms: 2_000 },
         Proposal::Tick {
             ttl_ms: 10_000,
@@ -69,8 +69,8 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Proposal::RemoveNode { node },
         Proposal::SetFeatureLevel { level: 2 },
     ];
-    all.extend(operator_requests());
-    all.extend([
+    samples.extend(operator_requests());
+    samples.extend([
         Proposal::NoteClock(NoteClock {
             begins: true,
             wall_ms: 1_700_000_000_000,
@@ -82,15 +82,16 @@ pub(super) fn proposals() -> Vec<Proposal> {
             takes_digest: true,
         }),
     ]);
-    all
+    samples
 }
 
-/// Returns requests of operators about members, and records of versions that operators read.
+/// Returns operators' requests to change the membership, and proposals that record that an operator read a
+/// configuration version.
 fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
     let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
     let role = |before, role| Proposal::SetMemberRole { node, before, role };
-    let lead = |before, to| Proposal::TransferLeader { before, to, term };
+    let transfer_leader = |before, to| Proposal::TransferLeader { before, to, term };
     let read = |compared_with| {
         Proposal::NoteVersionRead(NoteVersionRead {
             configuration: "edge".into(),
@@ -103,13 +104,13 @@ fn operator_requests() -> Vec<Proposal> {
         read(Some(300)),
         role(voter, learner),
         role(learner, voter),
-        lead(Some(NodeId(1)), Some(node)),
-        lead(None, None),
+        transfer_leader(Some(NodeId(1)), Some(node)),
+        transfer_leader(None, None),
         Proposal::DeleteJoinToken { id: "id".into() },
     ]
 }
 
-/// Unlimited nesting is a decoding error and does not overflow the stack.
+/// Nested wrappers are a decoding error, because unlimited nesting could overflow the stack.
 #[test]
 fn a_wrapped_proposal_inside_another_is_rejected() {
     let by_operator = |proposal: Proposal| proposal.by_operator("".into());
@@ -117,12 +118,14 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(7),
     };
-    for once in [by_operator(cancel.clone()), under_lease(cancel)] {
-        let bytes = encode(EnvelopeKind::LogEntry, &entry(once.clone())).expect("encodes");
-        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("decodes");
-        assert_eq!(read.proposal, once);
-        for twice in [by_operator(once.clone()), under_lease(once.clone())] {
-            let bytes = encode(EnvelopeKind::LogEntry, &entry(twice)).expect("encodes");
+    for wrapped in [by_operator(cancel.clone()), under_lease(cancel)] {
+        let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone()))
+            .expect("the value should encode");
+        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("it should decode");
+        assert_eq!(read.proposal, wrapped);
+        for wrapped_twice in [by_operator(wrapped.clone()), under_lease(wrapped.clone())] {
+            let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice))
+                .expect("the value should encode");
             assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }
         // a rejected entry does not affect the next one

@@ -1,4 +1,4 @@
-//! Rows about access control, and their outcomes in idempotency rows.
+//! Sample rows for access control, and idempotency rows with the outcomes of access-control requests.
 
 use std::sync::Arc;
 
@@ -68,8 +68,8 @@ pub(super) fn rows() -> Vec<Row> {
     })));
     let sessions = BROWSER_CHANGES[..2]
         .iter()
-        .try_fold(BrowserSessions::default(), |all, change| {
-            all.changed(*change, 0)
+        .try_fold(BrowserSessions::default(), |sessions, change| {
+            sessions.with_change(*change, 0)
         });
     rows.extend(sessions.map(Arc::new).map(Row::BrowserSessions));
     rows

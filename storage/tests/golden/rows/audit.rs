@@ -2,7 +2,7 @@
 
 use super::{Arc, AuditRecord};
 
-/// Returns a record whose texts have this many bytes.
+/// Returns a record whose actor, client address, request ID and target are each `bytes` long.
 pub(super) fn record(bytes: usize) -> AuditRecord {
     let text: Arc<str> = "x".repeat(bytes).into();
     let mut record = AuditRecord {

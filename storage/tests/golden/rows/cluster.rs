@@ -1,4 +1,4 @@
-//! Rows about cluster members, and their outcomes in idempotency rows.
+//! Sample rows for cluster members, and idempotency rows with the outcomes of membership requests.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ fn outcomes() -> Vec<Outcome> {
             current: 2,
         },
     ];
-    let mut all = vec![
+    let mut samples = vec![
         Outcome::Ticked {
             fenced: vec![node, NodeId(300)],
         },
@@ -48,8 +48,8 @@ fn outcomes() -> Vec<Outcome> {
             lineage: u128::MAX - 1,
         },
     ];
-    all.extend(rejections.map(Outcome::Rejected));
-    all
+    samples.extend(rejections.map(Outcome::Rejected));
+    samples
 }
 
 pub(super) fn rows() -> Vec<Row> {
@@ -117,7 +117,7 @@ pub(super) fn progress() -> Vec<Row> {
     }))]
 }
 
-/// `storage::rows` counts one change of the store for each of these rows.
+/// `storage::rows` assumes that writing one of these rows takes one store operation, so each must fit into one value.
 #[test]
 fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
     let mut token = join_token();
@@ -144,7 +144,7 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
         Row::JoinToken(Arc::new(token)),
         Row::ClusterHead(Arc::new(head)),
     ] {
-        let bytes = encode(EnvelopeKind::Row, &row).expect("encodes");
+        let bytes = encode(EnvelopeKind::Row, &row).expect("the value should encode");
         assert!(bytes.len() <= 4096, "{}", bytes.len());
     }
 }

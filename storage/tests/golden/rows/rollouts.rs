@@ -1,4 +1,4 @@
-//! Rows about rollouts.
+//! Sample rows for rollouts.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub(super) fn rollouts() -> [Row; 3] {
         candidate: Some(candidate),
         quarantined: vec![quarantined],
     };
-    let begun = Rollout {
+    let empty = Rollout {
         previous: None,
         candidate: None,
         quarantined: Vec::new(),
@@ -45,7 +45,7 @@ pub(super) fn rollouts() -> [Row; 3] {
     };
     [
         Row::Rollout(Arc::new(rollout)),
-        Row::Rollout(Arc::new(begun)),
+        Row::Rollout(Arc::new(empty)),
         Row::RolloutRules(RolloutRules {
             quarantine_failures: 3,
             confirm_timeout_ms: 60_000,
@@ -71,13 +71,13 @@ pub(crate) fn records() -> Vec<Row> {
         hash: hash(2),
     };
     let records = ROLLOUT_STATES.map(|state| {
-        let is_slow = state == RolloutState::Running;
+        let is_slow_start = state == RolloutState::Running;
         Arc::new(RolloutRecord {
             id: RolloutId(300),
             group: "edge".into(),
-            from: is_slow.then(|| version(1)),
+            from: is_slow_start.then(|| version(1)),
             to: version(2),
-            plan: if is_slow {
+            plan: if is_slow_start {
                 RolloutPlan::SlowStart
             } else {
                 RolloutPlan::AllAtOnce

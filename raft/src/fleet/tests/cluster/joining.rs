@@ -1,9 +1,9 @@
-//! Joining and removing nodes, and the feature level.
+//! Tests how nodes join and leave a cluster, and how the feature level (the features that all nodes support) changes.
 
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_MAX};
-use crate::fleet::{JUMP, Restore};
+use crate::fleet::{RESTORE_OFFSET, Restore};
 use crate::rows::{Row, RowKey};
 
 pub(super) fn redeem(token: &str, peer: Peer) -> Proposal {
@@ -14,13 +14,14 @@ pub(super) fn redeem(token: &str, peer: Peer) -> Proposal {
     }
 }
 
+/// Returns the outcome of a successful join that assigned the id `node`.
 pub(super) fn joined(node: u64) -> Outcome {
     let (node, lineage) = (NodeId(node), 5);
     Outcome::Joined { node, lineage }
 }
 
 impl Log {
-    /// A cluster of one node at the highest level. The node has key 1, and there is a join token `a`.
+    /// Creates a cluster of one node at the highest feature level. The node has key 1, and there is a join token `a`.
     pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
         for proposal in [
@@ -54,7 +55,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
     };
     assert_eq!(log.outcome(redeem("a", moved)), joined(2));
     assert_eq!(
-        &*log.fleet.peer(SECOND).expect("the peer exists").address,
+        &*log.fleet.peer(SECOND).expect("peer should exist").address,
         "other:1"
     );
     assert_eq!(log.fleet.cluster_head().next_node, 3);
@@ -73,7 +74,7 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
         joined(2),
         "a member can repeat its request"
     );
-    let token = log.fleet.join_tokens().next().expect("the token is kept");
+    let token = log.fleet.join_tokens().next().expect("token should remain");
     assert_eq!(token.redeemed, [([2; 32], NodeId(2)), ([3; 32], NodeId(3))]);
     assert_eq!(&*token.created_by, "somebody");
 }
@@ -93,11 +94,11 @@ fn an_unknown_or_expired_token_changes_nothing() {
         level: 1,
         ..peer(0, 2)
     };
-    let low = Rejection::LevelTooLow {
+    let too_low = Rejection::LevelTooLow {
         level: 1,
         current: FEATURE_LEVEL,
     };
-    assert_eq!(log.outcome(redeem("a", old)), rejected(low));
+    assert_eq!(log.outcome(redeem("a", old)), rejected(too_low));
     for id in [1, 9] {
         let conflict = rejected(Rejection::PeerKeyTaken(NODE));
         let expected = if id == 1 { joined(1) } else { conflict };
@@ -116,12 +117,12 @@ fn an_unknown_or_expired_token_changes_nothing() {
 }
 
 #[test]
-fn a_token_expires_by_deadline_time() {
+fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
-    let mut begins = stamped(0, None, Proposal::NoteWallTime { begins: true });
-    log.entry(begins.clone());
-    begins.wall_ms += 10_000;
-    log.entry(begins);
+    let mut leader_start = stamped(0, None, Proposal::NoteWallTime { begins: true });
+    log.entry(leader_start.clone());
+    leader_start.wall_ms += 10_000;
+    log.entry(leader_start);
     assert_eq!(log.fleet.meta().time_ms, 0);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
@@ -156,7 +157,7 @@ fn a_requested_id_is_assigned_only_once() {
 }
 
 #[test]
-fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
+fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     let mut log = Log::with_token(5, 1_000);
     log.outcome(redeem("a", peer(0, 2)));
     let epoch = log.register(SECOND);
@@ -165,7 +166,7 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
     let claimed = log.outcome(batch(SECOND, epoch, 1, vec![claim(1, None)]));
     assert!(matches!(claimed, Outcome::Batch(_)));
     assert_eq!(log.remove(2), Outcome::Done);
-    let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
+    let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
     assert!(agent.session.is_some() && !log.fleet.session_valid(agent));
     assert!(log.fleet.liveness(SECOND).is_none() && log.fleet.peer(SECOND).is_none());
     assert!(!log.fleet.holds("rollout", fence));
@@ -176,7 +177,7 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
     assert_eq!(
         log.acquire("rollout", NODE),
         rejected(busy),
-        "its epoch is checked separately"
+        "the lock delay still applies"
     );
     let unknown_node = rejected(Rejection::UnknownNode(SECOND));
     let text: Arc<str> = "node".into();
@@ -195,10 +196,7 @@ fn a_removed_node_loses_everything_and_its_id_is_not_reused() {
     assert_eq!(log.remove(2), unknown_node);
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
-    assert_eq!(
-        Fleet::load(rows).expect("the rows can be loaded"),
-        log.fleet
-    );
+    assert_eq!(Fleet::load(rows).expect("the rows should load"), log.fleet);
 }
 
 #[test]
@@ -217,7 +215,7 @@ fn removed_ids_stay_reserved() {
     }
     assert!(
         !log.fleet.is_removed(NODE),
-        "a lower id of a current node is kept"
+        "a current node stays a member even if its id is below `removed_below`"
     );
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2 + node_count));
 }
@@ -283,7 +281,7 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
 }
 
 #[test]
-fn joins_and_removals_leave_records() {
+fn joins_and_removals_write_audit_records() {
     let mut log = Log::with_token(1, 1_000);
     let record = |applied: Applied| match &applied.puts[..] {
         [(RowKey::Audit(_), Some(Row::Audit(record)))] => Arc::clone(record),
@@ -328,7 +326,7 @@ fn joins_and_removals_leave_records() {
 }
 
 #[test]
-fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
+fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     assert_eq!(
@@ -387,7 +385,7 @@ fn a_member_cannot_return_to_a_build_below_the_feature_level() {
 }
 
 #[test]
-fn each_proposal_states_its_feature_level() {
+fn each_proposal_reports_the_feature_level_it_requires() {
     let note = Proposal::NoteWallTime { begins: true };
     assert_eq!(note.level(), 1);
     assert_eq!(note.clone().by_operator("".into()).level(), 1);
@@ -406,7 +404,7 @@ fn each_proposal_states_its_feature_level() {
 }
 
 #[test]
-fn a_restored_fleet_is_a_cluster_of_one() {
+fn a_restore_creates_a_single_node_cluster() {
     let mut log = Log::with_token(5, 1_000);
     log.outcome(redeem("a", peer(0, 2)));
     log.register(SECOND);
@@ -418,7 +416,7 @@ fn a_restored_fleet_is_a_cluster_of_one() {
         lineage: 77,
         index: 900,
         wall_ms: 5_000,
-        made_ms: 4_000,
+        backup_ms: 4_000,
         source: "snap".into(),
     };
     let mut standalone = Log::with_node().fleet;
@@ -440,7 +438,7 @@ fn a_restored_fleet_is_a_cluster_of_one() {
     ];
     assert_eq!(remaining, [0; 4]);
     let head = fleet.cluster_head();
-    assert_eq!((head.next_node, head.floor_ms), (3 + JUMP, 0));
+    assert_eq!((head.next_node, head.floor_ms), (3 + RESTORE_OFFSET, 0));
     for key in [
         RowKey::Peer(SECOND),
         RowKey::Lease("rollout".into()),
@@ -455,7 +453,7 @@ fn a_restored_fleet_is_a_cluster_of_one() {
     log.outcome(Proposal::CreateJoinToken {
         token: token("a", 1, 9_000),
     });
-    let (node, lineage) = (NodeId(3 + JUMP), 77);
+    let (node, lineage) = (NodeId(3 + RESTORE_OFFSET), 77);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
         Outcome::Joined { node, lineage }

@@ -1,4 +1,7 @@
-//! Named leases, and proposals made under them.
+//! Tests named leases, which let only one node run a task, and proposals that require such a lease.
+//!
+//! Each holder gets a higher number, the fence. After a holder fails, other nodes must wait for the lock delay, which
+//! is 5 s in these tests.
 
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
@@ -88,12 +91,12 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
     let note = Proposal::NoteWallTime { begins: false };
-    let under = |log: &mut Log, proposal: &Proposal, fence| {
+    let propose = |log: &mut Log, proposal: &Proposal, fence| {
         log.outcome(proposal.clone().under_lease("rollout".into(), fence))
     };
     let stale = rejected(Rejection::StaleLease("rollout".into()));
-    assert_eq!(under(&mut log, &note, fence), Outcome::Done);
-    assert_eq!(under(&mut log, &note, Fence(fence.0 + 1)), stale);
+    assert_eq!(propose(&mut log, &note, fence), Outcome::Done);
+    assert_eq!(propose(&mut log, &note, Fence(fence.0 + 1)), stale);
     let unknown = note.clone().under_lease("expand".into(), fence);
     assert_eq!(
         log.outcome(unknown),
@@ -104,14 +107,14 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
         seen: 1,
         to: RolloutMove::Settle,
     });
-    let inner = under(&mut log, &step, fence);
+    let inner = propose(&mut log, &step, fence);
     assert_eq!(inner, log.outcome(step), "the inner rejection is returned");
     log.at(TTL).tick(&[(SECOND, Epoch(1))]);
-    assert_eq!(under(&mut log, &note, fence), stale);
+    assert_eq!(propose(&mut log, &note, fence), stale);
     log.at(TTL + 5_000);
     let next = log.acquire_ok("rollout", SECOND);
-    assert_eq!(under(&mut log, &note, fence), stale);
-    assert_eq!(under(&mut log, &note, next), Outcome::Done);
+    assert_eq!(propose(&mut log, &note, fence), stale);
+    assert_eq!(propose(&mut log, &note, next), Outcome::Done);
 }
 
 #[test]
@@ -137,7 +140,7 @@ fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
 }
 
 #[test]
-fn leases_are_bounded() {
+fn the_number_of_leases_and_their_name_length_are_limited() {
     let mut log = Log::with_node();
     for n in 0..LEASES_MAX {
         log.acquire_ok(&n.to_string(), NODE);

@@ -1,4 +1,6 @@
-//! Liveness of nodes: renewals, deadlines, and the grace period of a new leader.
+//! Tests the liveness lease that each node must renew: renewals, deadlines, and the grace period of a new leader.
+//!
+//! A node gets a new epoch each time it registers. Proposals from an epoch that has ended are rejected as fenced.
 
 use super::*;
 use crate::effect::Effect;
@@ -11,7 +13,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     let mut log = Log::with_two_live_nodes();
     log.agent(1, "prod");
     let is_owned = |log: &Log| {
-        let agent = log.fleet.agent_record(uid(1)).expect("the agent exists");
+        let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
         log.fleet.session_valid(agent)
     };
     log.at(TTL - 1).tick(&[(SECOND, FIRST_EPOCH)]);
@@ -26,12 +28,12 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     assert_eq!(
         applied.dirty.len(),
         3,
-        "the head, the node and its liveness; no agents"
+        "only the metadata, the node and its liveness change, and no agent does"
     );
     let lost = log
         .fleet
         .liveness(NODE)
-        .expect("the node has a lease")
+        .expect("node should have a lease")
         .lost_ms;
     assert_eq!(lost, Some(TTL));
     assert_eq!(
@@ -44,7 +46,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
 }
 
 #[test]
-fn a_renewal_precedes_the_expiry_in_the_same_entry() {
+fn a_tick_applies_renewals_before_it_expires_leases() {
     let mut log = Log::with_two_live_nodes();
     let both = [(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)];
     assert_eq!(log.at(3 * TTL).tick(&both), []);
@@ -96,7 +98,7 @@ fn a_shorter_ttl_does_not_shorten_granted_leases() {
         renewals: vec![(NODE, FIRST_EPOCH)],
     });
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
-    let liveness = log.fleet.liveness(NODE).expect("the node has a lease");
+    let liveness = log.fleet.liveness(NODE).expect("node should have a lease");
     assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL));
 }
 
@@ -127,14 +129,14 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
     assert_eq!(
         log.fleet
             .liveness(NODE)
-            .expect("the node has a lease")
+            .expect("node should have a lease")
             .lost_ms,
         None
     );
 }
 
 #[test]
-fn a_fleet_of_one_drains_without_a_deadline() {
+fn a_draining_node_has_no_deadline_before_the_first_tick() {
     let mut log = Log::with_node();
     let drain = Proposal::DrainNode {
         node: NODE,

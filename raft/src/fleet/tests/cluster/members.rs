@@ -1,4 +1,4 @@
-//! Roles of members, transfers of leadership, and removed nodes.
+//! Tests promoting and demoting members, transferring leadership, and removing nodes.
 
 use super::joining::{joined, redeem};
 use super::*;
@@ -10,7 +10,7 @@ use crate::rows::{Row, RowKey};
 
 const ROLES: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
 
-fn role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
+fn set_role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
     let set = Proposal::SetMemberRole { node, before, role };
     set.by_operator("192.0.2.7".into())
 }
@@ -24,7 +24,7 @@ fn audit_record(applied: &Applied) -> Option<&AuditRecord> {
 }
 
 impl Log {
-    /// A cluster of two nodes at the highest level.
+    /// Creates a cluster of two nodes at the highest feature level.
     fn with_two_nodes() -> Self {
         let mut log = Self::with_token(9, 1_000);
         assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
@@ -35,7 +35,7 @@ impl Log {
     fn reloaded(&self) -> Fleet {
         let rows = self.fleet.row_keys();
         let rows = rows.filter_map(|key| self.fleet.row(&key).map(|row| (key, row)));
-        Fleet::load(rows).expect("the rows can be loaded")
+        Fleet::load(rows).expect("the rows should load")
     }
 }
 
@@ -43,10 +43,10 @@ impl Log {
 fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     use MemberRole::{Learner, Voter};
     let mut log = Log::with_two_nodes();
-    let applied = log.apply(role(SECOND, Voter, Learner));
+    let applied = log.apply(set_role(SECOND, Voter, Learner));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::MemberNote(SECOND)));
-    let record = audit_record(&applied).expect("a record");
+    let record = audit_record(&applied).expect("a record should be written");
     assert_eq!((&*record.action, &*record.target), ("node.demote", "2"));
     assert_eq!((&*record.actor, &*record.from), ("somebody", "192.0.2.7"));
     assert_eq!(&*record.before, "{\"held\":false,\"role\":\"voter\"}");
@@ -59,16 +59,21 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
         log.fleet.is_demoted(SECOND),
         "a restart does not promote it"
     );
-    let again = log.apply(role(SECOND, Learner, Learner));
+    let again = log.apply(set_role(SECOND, Learner, Learner));
     assert_eq!(audit_record(&again), None, "nothing changed");
-    let promoted = log.apply(role(SECOND, Learner, Voter));
+    let promoted = log.apply(set_role(SECOND, Learner, Voter));
     assert_eq!(
-        &*audit_record(&promoted).expect("a record").action,
+        &*audit_record(&promoted)
+            .expect("a record should be written")
+            .action,
         "node.promote"
     );
     assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.row(&RowKey::MemberNote(SECOND)).is_none());
-    assert_eq!(audit_record(&log.apply(role(SECOND, Voter, Voter))), None);
+    assert_eq!(
+        audit_record(&log.apply(set_role(SECOND, Voter, Voter))),
+        None
+    );
 }
 
 #[test]
@@ -77,7 +82,7 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
     let before = log.fleet.clone();
     let unknown = rejected(Rejection::UnknownNode(NodeId(9)));
     for wanted in ROLES {
-        assert_eq!(log.outcome(role(NodeId(9), ROLES[0], wanted)), unknown);
+        assert_eq!(log.outcome(set_role(NodeId(9), ROLES[0], wanted)), unknown);
     }
     let transfer = Proposal::TransferLeader {
         before: Some(NODE),
@@ -97,14 +102,14 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     };
     let transferred = log.apply(transfer(Some(SECOND)));
     assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
-    let record = audit_record(&transferred).expect("a record");
+    let record = audit_record(&transferred).expect("a record should be written");
     assert_eq!((&*record.action, &*record.target), ("leader.transfer", "2"));
     assert_eq!(
         (&*record.before, &*record.after),
         ("{\"leader\":1}", "{\"leader\":2}")
     );
-    let any = log.apply(transfer(None));
-    let record = audit_record(&any).expect("a record");
+    let to_any_node = log.apply(transfer(None));
+    let record = audit_record(&to_any_node).expect("a record should be written");
     assert_eq!(
         (&*record.target, &*record.after),
         ("any", "{\"leader\":null}")
@@ -119,7 +124,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 #[test]
 fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     let mut log = Log::with_two_nodes();
-    log.outcome(role(SECOND, ROLES[1], MemberRole::Learner));
+    log.outcome(set_role(SECOND, ROLES[1], MemberRole::Learner));
     assert_eq!(log.remove(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
@@ -147,7 +152,7 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
 }
 
 #[test]
-fn removed_nodes_and_their_ids_have_the_same_limit() {
+fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
     let mut log = Log::with_token(1, 1_000);
     let node_count = REMOVED_MAX as u64 + 10;
     for node in 2..2 + node_count {
@@ -170,7 +175,7 @@ fn removed_nodes_and_their_ids_have_the_same_limit() {
 }
 
 #[test]
-fn older_versions_get_no_rows_that_they_cannot_read() {
+fn member_notes_are_not_written_below_their_feature_level() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     let level = MEMBERS_LEVEL - 1;
@@ -180,8 +185,12 @@ fn older_versions_get_no_rows_that_they_cannot_read() {
     assert_eq!(log.remove(2), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
     for wanted in ROLES {
-        let set = role(NODE, ROLES[0], wanted);
-        assert_eq!(set.level(), MEMBERS_LEVEL, "it requires this level");
+        let set = set_role(NODE, ROLES[0], wanted);
+        assert_eq!(
+            set.level(),
+            MEMBERS_LEVEL,
+            "setting a role requires this level"
+        );
     }
 }
 
@@ -193,7 +202,7 @@ fn removing_a_node_removes_its_token() {
             id: Token::id_of_node(node),
             name: "admin".into(),
             role: Role::Admin,
-            hash: [u8::try_from(node.0).expect("the id fits a byte"); 32],
+            hash: [u8::try_from(node.0).expect("id should fit a byte"); 32],
             created_ms: 5,
             expires_at_ms: None,
         },
@@ -216,7 +225,9 @@ fn a_revoked_join_token_admits_no_nodes() {
     let delete = Proposal::DeleteJoinToken { id: "a".into() };
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
     assert_eq!(
-        &*audit_record(&applied).expect("a record").action,
+        &*audit_record(&applied)
+            .expect("a record should be written")
+            .action,
         "join_token.delete"
     );
     let late = log.outcome(redeem("a", peer(0, 3)));

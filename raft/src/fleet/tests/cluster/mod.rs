@@ -11,7 +11,9 @@ use crate::fleet::FEATURE_LEVEL;
 use crate::outcome::Rejection;
 use crate::records::{JoinToken, Peer};
 
+/// The duration of a liveness lease, in milliseconds.
 const TTL: u64 = 10_000;
+/// The second node of the cluster; the first is `NODE`.
 const SECOND: NodeId = NodeId(2);
 
 fn rejected(rejection: Rejection) -> Outcome {
@@ -25,7 +27,7 @@ impl Log {
         self
     }
 
-    /// Two nodes in their first epochs with liveness leases, at time 0.
+    /// Creates two nodes that have registered once and hold liveness leases, at time 0.
     fn with_two_live_nodes() -> Self {
         let mut log = Self::with_node();
         log.register(SECOND);
@@ -33,7 +35,7 @@ impl Log {
         log
     }
 
-    /// Applies a tick and returns the nodes whose renewals were fenced.
+    /// Applies a tick and returns the nodes whose renewals were rejected because their epoch is not live.
     fn tick(&mut self, renewals: &[(NodeId, Epoch)]) -> Vec<NodeId> {
         let ticked = self.outcome(Proposal::Tick {
             ttl_ms: TTL,
@@ -64,7 +66,7 @@ impl Log {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.fleet.node(node).expect("the node exists").live
+        self.fleet.node(node).expect("node should exist").live
     }
 }
 
@@ -80,6 +82,7 @@ fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
     }
 }
 
+/// Builds a peer whose key repeats the byte `key`. In a join request, the id 0 lets the cluster choose the id.
 fn peer(id: u64, key: u8) -> Peer {
     Peer {
         id: NodeId(id),

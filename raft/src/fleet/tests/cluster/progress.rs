@@ -1,4 +1,4 @@
-//! The log entries that members have confirmed.
+//! Tests how the fleet records the highest log index that each member has confirmed.
 
 use super::joining::{joined, redeem};
 use super::*;
@@ -7,7 +7,8 @@ use crate::fleet::limits::CONFIRMED_MAX;
 use crate::proposal::NoteProgress;
 use crate::rows::RowKey;
 
-fn note(confirmed: &[(u64, u64)]) -> Proposal {
+/// Builds a proposal from pairs of a node id and its confirmed log index.
+fn progress(confirmed: &[(u64, u64)]) -> Proposal {
     let confirmed = confirmed
         .iter()
         .map(|(node, index)| (NodeId(*node), *index));
@@ -22,26 +23,30 @@ fn confirmed_indices_grow_until_a_member_restarts_or_is_removed() {
     let mut log = Log::with_token(9, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     log.register(SECOND);
-    assert_eq!(note(&[]).level(), SAFETY_LEVEL, "it requires this level");
-    let applied = log.apply(note(&[(2, 3), (7, 3)]));
+    assert_eq!(
+        progress(&[]).level(),
+        SAFETY_LEVEL,
+        "it requires this level"
+    );
+    let applied = log.apply(progress(&[(2, 3), (7, 3)]));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::LogProgress));
     assert_eq!(log.fleet.confirmed(SECOND), 3);
-    assert_eq!(log.fleet.confirmed(NodeId(7)), 0, "it is not a member");
-    log.apply(note(&[(2, 2)]));
+    assert_eq!(log.fleet.confirmed(NodeId(7)), 0, "node 7 is not a member");
+    log.apply(progress(&[(2, 2)]));
     assert_eq!(
         log.fleet.confirmed(SECOND),
         3,
         "an old value does not lower the index"
     );
-    log.apply(note(&[(2, u64::MAX)]));
+    log.apply(progress(&[(2, u64::MAX)]));
     assert!(
         log.fleet.confirmed(SECOND) <= log.index,
         "later entries cannot be confirmed"
     );
-    log.apply(note(&[(2, 0)]));
+    log.apply(progress(&[(2, 0)]));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
-    log.apply(note(&[(2, 4)]));
+    log.apply(progress(&[(2, 4)]));
     log.outcome(Proposal::RemoveNode { node: SECOND }.by_operator("".into()));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     assert!(log.fleet.row(&RowKey::LogProgress).is_none());
@@ -53,6 +58,6 @@ fn progress_of_too_many_members_is_rejected() {
     let many: Vec<_> = (1..=CONFIRMED_MAX as u64 + 1)
         .map(|node| (node, 1))
         .collect();
-    let outcome = log.outcome(note(&many));
+    let outcome = log.outcome(progress(&many));
     assert!(matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
 }

@@ -1,4 +1,4 @@
-//! Generates entries for the nodes of a small cluster.
+//! Generates random proposals about the nodes of a small cluster: joins, roles, liveness and leases.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -48,7 +48,7 @@ fn token() -> impl Strategy<Value = Proposal> {
     })
 }
 
-/// Generates proposals under a lease, valid and invalid ones.
+/// Wraps the proposals of `inner` in `UnderLease`, with a random lease name and fence that may be invalid.
 pub(super) fn under(inner: impl Strategy<Value = Proposal>) -> impl Strategy<Value = Proposal> {
     (name(), number(), inner).prop_map(|(name, fence, inner)| inner.under_lease(name, Fence(fence)))
 }

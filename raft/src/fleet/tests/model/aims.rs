@@ -1,8 +1,8 @@
-//! Makes generated batches, marks and expansions refer to objects that exist in the fleet.
+//! Rewrites randomly generated proposals so that they refer to objects that exist in the fleet and are not rejected.
 
 use super::*;
 
-/// Makes marks refer to existing deliveries.
+/// Gives the marks the node's current epoch and the current fences of the agents' sessions.
 pub(super) fn aim_marks(marks: &mut MarkDeliveries, fleet: &Fleet) {
     let fence_of = |uid| {
         let session = fleet.agent_record(uid)?.session?;
@@ -18,6 +18,7 @@ pub(super) fn aim_marks(marks: &mut MarkDeliveries, fleet: &Fleet) {
     }
 }
 
+/// Gives the batch the node's current epoch and next batch number, and gives its operations the current fences.
 pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
     let fence_of = |uid| {
         let session = fleet.agent_record(uid)?.session?;
@@ -39,6 +40,7 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
     }
 }
 
+/// Points the step at the oldest dispatch that is being expanded, and at that dispatch's cursor.
 pub(super) fn aim_expansion(
     dispatch: &mut DispatchId,
     cursor: &mut Option<InstanceUid>,
@@ -49,8 +51,8 @@ pub(super) fn aim_expansion(
     };
     *dispatch = next;
     if let Some(found) = fleet.dispatch(next)
-        && let crate::records::DispatchState::Expanding { cursor: seen } = found.state
+        && let crate::records::DispatchState::Expanding { cursor: stored } = found.state
     {
-        *cursor = seen;
+        *cursor = stored;
     }
 }

@@ -1,4 +1,4 @@
-//! Invariants of nodes, leases and peers after every entry.
+//! Checks the invariants of nodes, leases and peers that must hold after every log entry.
 
 use super::super::*;
 use crate::effect::Effect;
@@ -22,8 +22,8 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     for (id, key) in after.removed_peers() {
         assert!(after.is_removed(id), "node {id} still exists");
-        let notice = after.removed_peer(&key);
-        assert_eq!(notice.is_none(), after.peer_with_key(&key).is_some());
+        let removed_node = after.removed_peer(&key);
+        assert_eq!(removed_node.is_none(), after.peer_with_key(&key).is_some());
     }
     assert!(after.demoted_nodes().all(|id| !after.is_removed(id)));
     assert!(after.removed_peers().count() <= after.cluster_head().removed.len());
@@ -55,31 +55,31 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
 }
 
 fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
-    let notified = |name: &Arc<str>| {
-        let notified = Effect::LeaseChanged { name: name.clone() };
-        applied.effects.contains(&notified)
+    let has_effect = |name: &Arc<str>| {
+        let effect = Effect::LeaseChanged { name: name.clone() };
+        applied.effects.contains(&effect)
     };
     for lease in after.leases() {
         assert_eq!(lease.not_before_ms == 0, after.is_lease_held(lease));
         assert!(lease.fence.0 <= after.meta().fence);
         let old = before.lease(&lease.name);
-        assert!(old == Some(lease) || notified(&lease.name));
+        assert!(old == Some(lease) || has_effect(&lease.name));
         let Some(old) = old.filter(|old| old.fence != lease.fence) else {
             continue;
         };
         assert!(
             lease.fence.0 > before.meta().fence,
-            "the fence was assigned"
+            "a new holder should get a new fence"
         );
-        assert_taken_over(before, after, old, lease);
+        assert_valid_takeover(before, after, old, lease);
     }
     for lease in before.leases() {
-        assert!(after.lease(&lease.name).is_some() || notified(&lease.name));
+        assert!(after.lease(&lease.name).is_some() || has_effect(&lease.name));
     }
 }
 
 /// A live node never loses a lease to another node. After a failure, others wait for the lock delay.
-fn assert_taken_over(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease) {
+fn assert_valid_takeover(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease) {
     assert!(!before.is_lease_held(old), "{new:?} took {old:?}");
     let waited = old.not_before_ms <= after.meta().time_ms;
     assert!(waited || old.node == new.node, "{new:?} took {old:?} early");

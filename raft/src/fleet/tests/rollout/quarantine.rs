@@ -1,4 +1,4 @@
-//! Failures of a version, and its quarantine.
+//! Tests how failures of a version are counted, and how the version is quarantined (no longer offered) after too many.
 
 use super::*;
 use crate::effect::Effect;
@@ -46,7 +46,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
             .effects
             .contains(&Effect::GroupChanged { name: "g".into() })
     );
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let quarantined = &rollout.quarantined[0];
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
@@ -66,14 +66,16 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
     );
 }
 
-fn count(unhealthy: &[u64], members: u32) -> RolloutMove {
+/// Builds the step that counts these agents as unhealthy in a group with `members` connected agents.
+fn count_step(unhealthy: &[u64], members: u32) -> RolloutMove {
     RolloutMove::Count {
         unhealthy: unhealthy.iter().map(|n| uid(*n)).collect(),
         members,
     }
 }
 
-/// A health report alone does not count as a failure. The duty `rollout` proposes the agents that stay unhealthy.
+/// A health report alone does not count as a failure. The background task `rollout` proposes the agents that stay
+/// unhealthy.
 #[test]
 fn proposed_unhealthy_agents_count_as_failures() {
     let mut log = settled();
@@ -84,21 +86,21 @@ fn proposed_unhealthy_agents_count_as_failures() {
         send_health(&mut log, n, false);
     }
     assert_eq!(quarantined_versions(&log), [0_u32; 0]);
-    apply_step(&mut log, count(&[1, 2, 1], 4));
-    apply_step(&mut log, count(&[2], 4));
+    apply_step(&mut log, count_step(&[1, 2, 1], 4));
+    apply_step(&mut log, count_step(&[2], 4));
     assert_eq!(
         quarantined_versions(&log),
         [0_u32; 0],
         "each agent counts once"
     );
-    let stale = step(&log, count(&[3], 4));
-    apply_step(&mut log, count(&[3], 4));
+    let stale = step(&log, count_step(&[3], 4));
+    apply_step(&mut log, count_step(&[3], 4));
     assert_eq!(
         (quarantined_versions(&log), desired_versions(&log)),
         (vec![2], [Some(1); 4])
     );
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let reason = &rollout.quarantined[0].reason;
     assert!(reason.contains("exited"), "{reason}");
 }
@@ -122,13 +124,13 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
             [0_u32; 0],
             "a single report does not reveal the size of the group"
         );
-        apply_step(&mut log, count(&[], 61));
+        apply_step(&mut log, count_step(&[], 61));
         assert_eq!(
             quarantined_versions(&log),
             [0_u32; 0],
             "three of 61 are less than 5 %"
         );
-        apply_step(&mut log, count(&[], 60));
+        apply_step(&mut log, count_step(&[], 60));
         assert_eq!(
             (quarantined_versions(&log), desired_versions(&log)),
             (vec![2], [Some(1); 4])
@@ -145,32 +147,32 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
     log.time_ms = ends_ms + 1;
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
     assert!(
         rollout
             .candidate
             .as_ref()
-            .expect("a candidate exists")
+            .expect("candidate should exist")
             .failed
             .is_empty()
     );
 }
 
-/// The record shows why the version changed, although no operator changed it.
+/// The audit record explains why the version changed, although no operator changed it.
 #[test]
 fn a_quarantine_leaves_an_audit_record() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    apply_step(&mut log, count(&[1, 2], 4));
+    apply_step(&mut log, count_step(&[1, 2], 4));
     let before = log.fleet.audit().last;
-    let step = step(&log, count(&[3], 4));
+    let step = step(&log, count_step(&[3], 4));
     let applied = log.apply(step);
     let mut records = applied.puts.iter().filter_map(|(_, row)| match row {
         Some(Row::Audit(record)) => Some(record),
         _ => None,
     });
-    let record = records.next().expect("a record");
+    let record = records.next().expect("an audit record should be written");
     assert_eq!((record.seq, records.next()), (before + 1, None));
     assert_eq!((&*record.actor, &*record.target), ("rollout", "g"));
     assert_eq!(&*record.action, "group.quarantine");
@@ -179,9 +181,9 @@ fn a_quarantine_leaves_an_audit_record() {
 
 /// A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
 #[test]
-fn applied_clears_a_failure_only_once_the_agent_is_healthy() {
-    let failed = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("the agent exists");
+fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
+    let failed_hash = |log: &Log| {
+        let record = log.fleet.agent(uid(1)).expect("agent should exist");
         record.config.failed_hash
     };
     let mut log = settled();
@@ -191,63 +193,63 @@ fn applied_clears_a_failure_only_once_the_agent_is_healthy() {
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     for _ in 0..2 {
         report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
-        assert_eq!(failed(&log), Some(hash(2)));
+        assert_eq!(failed_hash(&log), Some(hash(2)));
         log.apply(Proposal::ForgetFailures(ForgetFailures {
             hash: hash(2),
             agents: vec![uid(1)],
         }));
-        assert_eq!(failed(&log), None);
+        assert_eq!(failed_hash(&log), None);
         report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     }
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
-    assert_eq!(failed(&log), Some(hash(2)));
+    assert_eq!(failed_hash(&log), Some(hash(2)));
     send_health(&mut log, 1, true);
-    assert_eq!(failed(&log), None, "the agent is healthy with it");
+    assert_eq!(failed_hash(&log), None, "the agent is healthy with it");
     send_health(&mut log, 1, false);
-    assert_eq!(failed(&log), None, "bad health alone is not a failure");
+    assert_eq!(failed_hash(&log), None, "bad health alone is not a failure");
 }
 
 /// The agent returned from a version that it was applying, without reporting a failure.
 #[test]
 fn an_agent_that_returns_to_the_previous_version_has_failed() {
-    let sent = |log: &mut Log, version: u8| {
+    let record_offer = |log: &mut Log, version: u8| {
         let update = AgentUpdate {
             sent_hash: Some(hash(version)),
             ..AgentUpdate::default()
         };
         assert_eq!(log.batch(vec![report(1, update)]), [OpOutcome::Done]);
     };
-    let failed = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("the agent exists");
+    let failed_hash = |log: &Log| {
+        let record = log.fleet.agent(uid(1)).expect("agent should exist");
         record.config.failed_hash
     };
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    sent(&mut log, 2);
+    record_offer(&mut log, 2);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applying);
     let mut reverted = log.clone();
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
-    assert_eq!(failed(&log), Some(hash(2)));
-    let rollout = log.fleet.rollout("g").expect("the rollout exists");
+    assert_eq!(failed_hash(&log), Some(hash(2)));
+    let rollout = log.fleet.rollout("g").expect("rollout should exist");
     assert_eq!(
         rollout
             .candidate
             .as_ref()
-            .expect("a candidate exists")
+            .expect("candidate should exist")
             .failed,
         [uid(1)]
     );
-    sent(&mut reverted, 1);
+    record_offer(&mut reverted, 1);
     report_config_status(&mut reverted, 1, 1, ConfigStatus::Applied);
-    assert_eq!(failed(&reverted), None, "the server requested it");
+    assert_eq!(failed_hash(&reverted), None, "the server offered version 1");
 }
 
 #[test]
 fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     let mut log = settled();
-    let nothing = Outcome::Rejected(Rejection::NothingQuarantined("g".into()));
-    assert_eq!(log.outcome(lift()), nothing);
+    let rejected = Outcome::Rejected(Rejection::NothingQuarantined("g".into()));
+    assert_eq!(log.outcome(lift()), rejected);
     put(&mut log, 2, Pace::SlowStart);
     for n in 1..=3 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
@@ -260,7 +262,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
         .fleet
         .running_rollouts()
         .next()
-        .expect("a rollout is running");
+        .expect("rollout should be running");
     assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
     let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
         hash: hash(2),
@@ -271,7 +273,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert_eq!(
         log.fleet
             .agent_record(uid(1))
-            .expect("the agent exists")
+            .expect("agent should exist")
             .config
             .failed_hash,
         None

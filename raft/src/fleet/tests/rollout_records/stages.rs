@@ -11,8 +11,8 @@ use crate::records::{
 
 const ADVANCE: RolloutCommand = RolloutCommand::Advance { stage: None };
 
-/// A manual stage for `env=canary`, then all agents.
-fn request(version: u8, on_gate: GateAction) -> StartRollout {
+/// Returns a request for a rollout in two stages: a manual one for `env=canary`, then one for all agents.
+fn canary_request(version: u8, on_gate: GateAction) -> StartRollout {
     let scopes = [
         StageScope::Selector(selector("env=canary")),
         StageScope::Percent(100),
@@ -41,7 +41,7 @@ fn request(version: u8, on_gate: GateAction) -> StartRollout {
     }
 }
 
-fn open(agents: u32) -> RolloutMove {
+fn open_stage(agents: u32) -> RolloutMove {
     RolloutMove::Stage(StageMove::Open {
         threshold: u64::MAX,
         named: Vec::new(),
@@ -53,14 +53,14 @@ fn relabel(log: &mut Log, n: u64, env: &str) {
     log.batch(vec![report(n, described(env))]);
 }
 
-/// Version 2 is in its first stage, which has the agents 1 and 2.
-fn in_canary(on_gate: GateAction) -> Log {
+/// Returns a log in which the rollout of version 2 is in its first stage. That stage covers agents 1 and 2 of four.
+fn log_in_canary_stage(on_gate: GateAction) -> Log {
     let mut log = settled_with_records();
     relabel(&mut log, 1, "canary");
     relabel(&mut log, 2, "canary");
-    log.outcome(Proposal::StartRollout(Box::new(request(2, on_gate))));
+    log.outcome(Proposal::StartRollout(Box::new(canary_request(2, on_gate))));
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    apply_step(&mut log, open(2));
+    apply_step(&mut log, open_stage(2));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     log
 }
@@ -68,7 +68,7 @@ fn in_canary(on_gate: GateAction) -> Log {
 /// Asserts that no step can extend the rollout beyond the first stage.
 fn assert_contained(log: &mut Log) {
     for to in [
-        open(2),
+        open_stage(2),
         full_batch(),
         RolloutMove::FirstBatch(vec![uid(3)]),
         RolloutMove::Settle,
@@ -80,21 +80,21 @@ fn assert_contained(log: &mut Log) {
 
 #[test]
 fn only_an_operator_ends_a_manual_stage() {
-    let mut log = in_canary(GateAction::RollBack);
+    let mut log = log_in_canary_stage(GateAction::RollBack);
     for to in [StageMove::Soak, StageMove::EndSoak] {
         apply_step(&mut log, RolloutMove::Stage(to));
         assert_contained(&mut log);
     }
     put(&mut log, 2, Pace::AllAtOnce);
     assert_contained(&mut log);
-    let first = RolloutCommand::Advance { stage: Some(0) };
-    steer(&mut log, first);
-    apply_step(&mut log, open(2));
+    let end_first_stage = RolloutCommand::Advance { stage: Some(0) };
+    steer(&mut log, end_first_stage);
+    apply_step(&mut log, open_stage(2));
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    steer(&mut log, first);
+    steer(&mut log, end_first_stage);
     assert!(
         !newest(&log).is_between_stages(),
-        "a second click ends no further stage"
+        "repeating the command should not end the next stage"
     );
     steer(&mut log, ADVANCE);
     apply_step(&mut log, RolloutMove::Settle);
@@ -102,7 +102,7 @@ fn only_an_operator_ends_a_manual_stage() {
 
 #[test]
 fn an_agent_that_leaves_its_stage_keeps_a_version_that_it_was_sent() {
-    let mut log = in_canary(GateAction::RollBack);
+    let mut log = log_in_canary_stage(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     relabel(&mut log, 1, "prod");
     relabel(&mut log, 2, "prod");
@@ -110,8 +110,8 @@ fn an_agent_that_leaves_its_stage_keeps_a_version_that_it_was_sent() {
 }
 
 #[test]
-fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
-    let mut log = in_canary(GateAction::RollBack);
+fn one_failure_rolls_back_a_small_stage_and_later_failures_are_recorded() {
+    let mut log = log_in_canary_stage(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
     for status in [
@@ -132,7 +132,7 @@ fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
     );
     let again = StartRollout {
         replaces: Some(record.id),
-        ..request(2, GateAction::RollBack)
+        ..canary_request(2, GateAction::RollBack)
     };
     assert_eq!(
         log.outcome(Proposal::StartRollout(Box::new(again))),
@@ -142,7 +142,7 @@ fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
 
 #[test]
 fn a_gate_that_pauses_counts_from_zero_after_resuming() {
-    let mut log = in_canary(GateAction::Pause);
+    let mut log = log_in_canary_stage(GateAction::Pause);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
     assert_eq!(
@@ -164,7 +164,7 @@ fn a_gate_that_pauses_counts_from_zero_after_resuming() {
 
 #[test]
 fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
-    let mut log = in_canary(GateAction::RollBack);
+    let mut log = log_in_canary_stage(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     steer(&mut log, RolloutCommand::Pause);
     apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
@@ -195,6 +195,7 @@ fn the_limit_of_a_gate_grows_with_the_covered_agents() {
         )
         .limit
     };
+    // Each case lists the number of agents in each opened stage. The default gate is 5 % of the covered agents.
     let sizes: [&[u32]; 5] = [&[2], &[3], &[100, 101], &[100, 2], &[50_000]];
     assert_eq!(sizes.map(limit), [1, 3, 11, 2, 1_000]);
 }
@@ -202,7 +203,7 @@ fn the_limit_of_a_gate_grows_with_the_covered_agents() {
 #[test]
 fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back() {
     for is_rolled_back in [false, true] {
-        let mut log = in_canary(GateAction::RollBack);
+        let mut log = log_in_canary_stage(GateAction::RollBack);
         report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
         if is_rolled_back {
             steer(&mut log, RolloutCommand::RollBack);
@@ -210,7 +211,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
         let again = StartRollout {
             replaces: Some(newest(&log).id),
             held_until_ms: Some(9),
-            ..request(2, GateAction::RollBack)
+            ..canary_request(2, GateAction::RollBack)
         };
         log.outcome(Proposal::StartRollout(Box::new(again)));
         assert_eq!(desired_versions(&log)[0] == Some(1), is_rolled_back);
@@ -257,11 +258,11 @@ fn a_revert_during_a_rollback_changes_nothing() {
 }
 
 #[test]
-fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
+fn a_stage_reopens_once_plus_once_per_pause_unless_an_operator_ended_it() {
     let reopens = |log: &mut Log| {
         log.outcome(step(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
     };
-    let mut log = in_canary(GateAction::RollBack);
+    let mut log = log_in_canary_stage(GateAction::RollBack);
     for _ in 0..2 {
         assert!(reopens(&mut log));
         apply_step(&mut log, RolloutMove::Stage(StageMove::Soak));
@@ -275,10 +276,10 @@ fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
 }
 
 #[test]
-fn a_withdrawal_lowers_the_gate_and_the_stage_that_counted_the_agent() {
-    let mut log = in_canary(GateAction::Pause);
+fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
+    let mut log = log_in_canary_stage(GateAction::Pause);
     steer(&mut log, ADVANCE);
-    apply_step(&mut log, open(20));
+    apply_step(&mut log, open_stage(20));
     report_config_status(&mut log, 3, 2, ConfigStatus::Failed);
     let unhealthy = vec![uid(1)];
     apply_step(
@@ -306,6 +307,8 @@ fn a_withdrawal_lowers_the_gate_and_the_stage_that_counted_the_agent() {
     assert_eq!((counts.failed, counts.unhealthy), (1, 0));
 }
 
+/// Applies the step, command or report that `action` selects. Asserts that a rejected proposal changes nothing, and
+/// that every changed row is marked dirty.
 fn apply_action(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,
@@ -316,7 +319,7 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
     .map(RolloutMove::Stage);
     let moves = [
         &moves[..],
-        &[open(n.into()), RolloutMove::Settle, RolloutMove::Fail],
+        &[open_stage(n.into()), RolloutMove::Settle, RolloutMove::Fail],
     ]
     .concat();
     let commands = [
@@ -335,7 +338,7 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
         },
         12 | 13 => Proposal::StartRollout(Box::new(StartRollout {
             replaces: Some(rollout),
-            ..request(n, [GateAction::RollBack, GateAction::Pause][action - 12])
+            ..canary_request(n, [GateAction::RollBack, GateAction::Pause][action - 12])
         })),
         14 => return put(log, n.into(), Pace::AllAtOnce),
         _ => return report_config_status(log, n.into(), 2, ConfigStatus::Failed),
@@ -355,13 +358,13 @@ proptest! {
     fn records_match_their_groups_after_any_commands(
         actions in prop::collection::vec((0..16_usize, 1..4_u8), 0..40),
     ) {
-        let mut log = in_canary(GateAction::Pause);
+        let mut log = log_in_canary_stage(GateAction::Pause);
         for (action, n) in actions {
             apply_action(&mut log, action, n);
             let fleet = &log.fleet;
             let open: Vec<_> = fleet.rollout_records(None).filter(|record| record.is_open()).collect();
             prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));
-            let target = fleet.target_version(fleet.group("g").expect("a group"));
+            let target = fleet.target_version(fleet.group("g").expect("the group should exist"));
             for open in open {
                 prop_assert_eq!(target == Some(&open.to), open.state != RolloutState::RollingBack);
             }

@@ -15,12 +15,12 @@ const IDLE: Decision = Decision::Wait {
 const CLOSED: StageState = StageState::Closed { closed_ms: 0 };
 
 /// A plan of three stages that starts at wall time 1000 and soaks for 10 s. Each opened stage has 20 confirmed agents.
-struct Scene {
+struct TestRollout {
     record: RolloutRecord,
     census: StageCensus,
 }
 
-impl Scene {
+impl TestRollout {
     fn new(states: &[StageState]) -> Self {
         let stage = |percent| Stage {
             name: None,
@@ -58,7 +58,10 @@ impl Scene {
     fn plan_at(&self, now_ms: u64) -> Decision {
         plan(&StagedInput {
             record: &self.record,
-            plan: self.record.staged_plan().expect("a plan"),
+            plan: self
+                .record
+                .staged_plan()
+                .expect("the rollout should have stages"),
             census: &self.census,
             rules: RolloutRules::default(),
             since_ms: 0,
@@ -71,13 +74,14 @@ impl Scene {
 
 #[test]
 fn a_stage_soaks_when_its_agents_have_answered_or_timed_out_and_one_has_confirmed() {
-    let mut scene = Scene::new(&[CLOSED, StageState::Running]);
-    assert_eq!(scene.plan_at(1_000), step(StageMove::Soak));
-    scene.census.stages[1].outstanding = 1;
-    assert_eq!(scene.plan_at(60_000), wait(Some(60_001), false));
-    assert_eq!(scene.plan_at(60_001), step(StageMove::Soak));
-    scene.census.stages[1].running = 0;
-    assert_eq!(scene.plan_at(60_001), IDLE);
+    let mut fixture = TestRollout::new(&[CLOSED, StageState::Running]);
+    assert_eq!(fixture.plan_at(1_000), step(StageMove::Soak));
+    // The default confirmation timeout is 60 s.
+    fixture.census.stages[1].outstanding = 1;
+    assert_eq!(fixture.plan_at(60_000), wait(Some(60_001), false));
+    assert_eq!(fixture.plan_at(60_001), step(StageMove::Soak));
+    fixture.census.stages[1].running = 0;
+    assert_eq!(fixture.plan_at(60_001), IDLE);
 }
 
 #[test]
@@ -88,68 +92,68 @@ fn a_stage_of_disconnected_agents_waits_unless_it_is_the_last() {
         (1, 0, step(StageMove::Soak)),
         (2, 5, step(StageMove::Soak)),
     ] {
-        let mut scene = Scene::new(&[CLOSED, CLOSED, StageState::Running][2 - index..]);
-        scene.census.stages[index] = StageTally {
+        let mut fixture = TestRollout::new(&[CLOSED, CLOSED, StageState::Running][2 - index..]);
+        fixture.census.stages[index] = StageTally {
             members,
             ..StageTally::default()
         };
-        assert_eq!(scene.plan_at(1_000), expected, "{index} {members}");
+        assert_eq!(fixture.plan_at(1_000), expected, "{index} {members}");
     }
 }
 
 #[test]
 fn the_soak_time_does_not_end_while_a_gate_is_about_to_fire() {
-    let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 5_000 }]);
-    assert_eq!(scene.plan_at(14_999), wait(Some(15_000), false));
+    let mut fixture = TestRollout::new(&[StageState::Soaking { since_at_ms: 5_000 }]);
+    assert_eq!(fixture.plan_at(14_999), wait(Some(15_000), false));
     for (unhealthy, lost, expected) in
         [(2, 3, step(StageMove::EndSoak)), (3, 0, IDLE), (0, 4, IDLE)]
     {
-        let stage = &mut scene.census.stages[0];
+        let stage = &mut fixture.census.stages[0];
         (stage.newly_unhealthy, stage.lost) = (unhealthy, lost);
-        assert_eq!(scene.plan_at(15_000), expected, "{unhealthy} {lost}");
+        assert_eq!(fixture.plan_at(15_000), expected, "{unhealthy} {lost}");
     }
 }
 
 #[test]
 fn the_schedule_is_followed_during_a_pause() {
-    let mut scene = Scene::new(&[CLOSED; 3]);
-    assert_eq!(scene.plan_at(1_000), Decision::Move(RolloutMove::Settle));
+    let mut fixture = TestRollout::new(&[CLOSED; 3]);
+    assert_eq!(fixture.plan_at(1_000), Decision::Move(RolloutMove::Settle));
     for state in [RolloutState::Running, RolloutState::Paused] {
-        scene.record.state = state;
-        assert_eq!(scene.plan_at(400), step(StageMove::Hold(Some(1_000))));
-        scene.record.held_until_ms = Some(1_000);
-        assert_eq!(scene.plan_at(400), wait(Some(1_000), false));
-        assert_eq!(scene.plan_at(1_000), step(StageMove::Hold(None)));
-        scene.record.held_until_ms = None;
+        fixture.record.state = state;
+        assert_eq!(fixture.plan_at(400), step(StageMove::Hold(Some(1_000))));
+        fixture.record.held_until_ms = Some(1_000);
+        assert_eq!(fixture.plan_at(400), wait(Some(1_000), false));
+        assert_eq!(fixture.plan_at(1_000), step(StageMove::Hold(None)));
+        fixture.record.held_until_ms = None;
     }
-    assert_eq!(scene.plan_at(1_000), IDLE);
+    assert_eq!(fixture.plan_at(1_000), IDLE);
 }
 
 #[test]
 fn the_soak_time_waits_for_the_agents_of_a_dead_node() {
-    let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 0 }]);
-    scene.census.stages[0].displaced = 1;
-    assert_eq!(scene.plan_at(15_000), wait(Some(60_000), false));
-    assert_eq!(scene.plan_at(60_000), step(StageMove::EndSoak));
+    let mut fixture = TestRollout::new(&[StageState::Soaking { since_at_ms: 0 }]);
+    fixture.census.stages[0].displaced = 1;
+    assert_eq!(fixture.plan_at(15_000), wait(Some(60_000), false));
+    assert_eq!(fixture.plan_at(60_000), step(StageMove::EndSoak));
 }
 
 #[test]
 fn agents_that_were_held_back_answer_before_the_rollout_continues() {
     for state in [StageState::Soaking { since_at_ms: 0 }, CLOSED] {
-        let mut scene = Scene::new(&[CLOSED, CLOSED, state]);
-        scene.census.stages[2].outstanding = 1;
-        assert_eq!(scene.plan_at(15_000), wait(Some(60_000), false));
-        scene.record.stages[2].state = StageState::Closed { closed_ms: 2 };
+        let mut fixture = TestRollout::new(&[CLOSED, CLOSED, state]);
+        fixture.census.stages[2].outstanding = 1;
+        assert_eq!(fixture.plan_at(15_000), wait(Some(60_000), false));
+        fixture.record.stages[2].state = StageState::Closed { closed_ms: 2 };
         assert_eq!(
-            scene.plan_at(15_000),
+            fixture.plan_at(15_000),
             Decision::Move(RolloutMove::Settle),
-            "an operator advanced"
+            "a stage that was closed after offers resumed should not be awaited"
         );
     }
 }
 
 #[test]
-fn only_agents_that_are_held_back_repeat_the_soak_time() {
+fn a_stage_reopens_only_if_some_of_its_agents_are_held_back() {
     let reopen = step(StageMove::Reopen);
     for state in [
         StageState::Soaking { since_at_ms: 0 },
@@ -158,14 +162,14 @@ fn only_agents_that_are_held_back_repeat_the_soak_time() {
     ] {
         for (unsent, may_reopen, expected) in [(1, true, true), (0, true, false), (1, false, false)]
         {
-            let mut scene = Scene::new(&[state]);
-            scene.census.stages[0].unsent = unsent;
-            scene.record.stages[0].may_reopen = may_reopen;
-            assert_ne!(scene.plan_at(1_000), reopen, "offers continue");
-            scene.record.held_until_ms = Some(1_000);
-            assert_eq!(scene.plan_at(400) == reopen, expected);
-            (scene.record.held_until_ms, scene.record.state) = (None, RolloutState::Paused);
-            assert_eq!(scene.plan_at(1_000) == reopen, expected);
+            let mut fixture = TestRollout::new(&[state]);
+            fixture.census.stages[0].unsent = unsent;
+            fixture.record.stages[0].may_reopen = may_reopen;
+            assert_ne!(fixture.plan_at(1_000), reopen, "offers continue");
+            fixture.record.held_until_ms = Some(1_000);
+            assert_eq!(fixture.plan_at(400) == reopen, expected);
+            (fixture.record.held_until_ms, fixture.record.state) = (None, RolloutState::Paused);
+            assert_eq!(fixture.plan_at(1_000) == reopen, expected);
         }
     }
 }

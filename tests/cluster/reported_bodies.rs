@@ -21,11 +21,11 @@ fn any_node_returns_what_an_agent_reported_to_another() {
         assert_eq!(view, cluster.get(owner, &path), "node {slot}");
     }
     cluster.kill(owner);
-    let left = cluster.other_node(owner);
-    let (status, gone) = cluster.try_request(left, reqwest::Method::GET, &path, None);
+    let survivor = cluster.other_node(owner);
+    let (status, response) = cluster.try_request(survivor, reqwest::Method::GET, &path, None);
     assert_eq!(
-        (status, gone["code"].as_str()),
+        (status, response["code"].as_str()),
         (503, Some("body_unavailable")),
-        "{gone}"
+        "{response}"
     );
 }

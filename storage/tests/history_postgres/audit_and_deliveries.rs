@@ -1,5 +1,8 @@
-//! Audit records and finished deliveries: each is written once, under a fence, and the hashes of records can be
-//! verified.
+//! Tests the export of audit records and finished deliveries: each is written once, and the hash chain of the audit
+//! records can still be verified.
+//!
+//! Every write carries a fence, a number that grows whenever the export lease changes hands. The database rejects
+//! writes with an older fence.
 
 use std::sync::Arc;
 
@@ -7,17 +10,17 @@ use ampora_raft::ids::{ConfigHash, DispatchId, Fence, NodeId};
 use ampora_raft::records::AuditRecord;
 use ampora_storage::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage::postgres::cursor::dispatch_key;
-use ampora_storage::postgres::envelopes::{Envelope, envelopes, write_envelopes};
+use ampora_storage::postgres::envelopes::{FinishedDelivery, envelopes, write_envelopes};
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 use ampora_storage::postgres::{CursorMove, Error};
 
-use crate::data::{LEASE_FENCE, Store, agent};
+use crate::fixtures::{LEASE_FENCE, Store, agent};
 use crate::postgres::{Server, Version};
 
 const LINEAGE: u128 = 0xfeed;
 
-const EXPORT: LeaseFence = LeaseFence {
+const EXPORT_FENCE: LeaseFence = LeaseFence {
     lineage: LINEAGE,
     name: "history-export",
     fence: 3,
@@ -29,10 +32,10 @@ fn move_to(upto: u64) -> CursorMove {
 }
 
 fn move_past(records: &[Arc<AuditRecord>]) -> CursorMove {
-    move_to(records.last().expect("not empty").seq)
+    move_to(records.last().expect("the list should not be empty").seq)
 }
 
-/// Returns a chain with all kinds of values, formatted as the fleet writes them.
+/// Returns hash-chained audit records with all kinds of JSON values, formatted as the state machine writes them.
 fn chain(count: u64) -> Vec<Arc<AuditRecord>> {
     let mut previous = [0; 32];
     let mut records = Vec::new();
@@ -66,7 +69,9 @@ async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
     let mut connection = store.connection().await;
     let mut all = Vec::new();
     loop {
-        let page = audit(&mut connection, &query).await.expect("a page");
+        let page = audit(&mut connection, &query)
+            .await
+            .expect("the query should succeed");
         let Some((lineage, last)) = page.last() else {
             return all;
         };
@@ -83,13 +88,14 @@ async fn audit_records_are_written_once_and_can_be_verified() {
         let records = chain(20);
         for (from, to, cursor) in [(0, 8, 8), (0, 8, 8), (4, 15, 15), (15, 20, 20), (0, 20, 20)] {
             let batch = &records[from..to];
-            let written = write_audit(&mut connection, EXPORT, move_past(batch), batch).await;
-            assert_eq!(written.expect("written"), cursor);
+            let written = write_audit(&mut connection, EXPORT_FENCE, move_past(batch), batch).await;
+            assert_eq!(written.expect("the write should succeed"), cursor);
         }
         // after a cursor was reset, existing records are recognized by their hashes
         store.sql("UPDATE history_cursor SET seq = 0");
-        let written = write_audit(&mut connection, EXPORT, move_past(&records), &records).await;
-        assert_eq!(written.expect("written"), 20);
+        let written =
+            write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
+        assert_eq!(written.expect("the write should succeed"), 20);
         let query = AuditQuery {
             limit: 7,
             ..AuditQuery::default()
@@ -121,20 +127,20 @@ async fn nothing_is_written_after_a_gap() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let records = chain(6);
-    write_audit(&mut connection, EXPORT, move_to(4), &records[..4])
+    write_audit(&mut connection, EXPORT_FENCE, move_to(4), &records[..4])
         .await
-        .expect("written");
-    write_envelopes(&mut connection, EXPORT, move_to(4), &[envelope(4)])
+        .expect("the audit records should be written");
+    write_envelopes(&mut connection, EXPORT_FENCE, move_to(4), &[envelope(4)])
         .await
-        .expect("written");
+        .expect("the deliveries should be written");
     // replace the database by an older copy
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
     let cursor_move = CursorMove { from: 4, upto: 6 };
-    let refused = write_audit(&mut connection, EXPORT, cursor_move, &records[4..]).await;
+    let refused = write_audit(&mut connection, EXPORT_FENCE, cursor_move, &records[4..]).await;
     let is_set_back = |found: &Error| {
         matches!(
             found,
-            Error::SetBack {
+            Error::CursorMovedBack {
                 known: 4,
                 found: 2,
                 ..
@@ -142,16 +148,16 @@ async fn nothing_is_written_after_a_gap() {
         )
     };
     assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
-    let refused = write_envelopes(&mut connection, EXPORT, cursor_move, &[envelope(6)]).await;
+    let refused = write_envelopes(&mut connection, EXPORT_FENCE, cursor_move, &[envelope(6)]).await;
     assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
     let written = write_audit(
         &mut connection,
-        EXPORT,
+        EXPORT_FENCE,
         CursorMove { from: 2, upto: 6 },
         &records,
     )
     .await;
-    assert_eq!(written.expect("written"), 6);
+    assert_eq!(written.expect("the write should succeed"), 6);
     assert_eq!(store.sql("SELECT count(*) FROM audit_events"), "6");
     assert_eq!(store.sql("SELECT count(*) FROM dispatch_envelopes"), "1");
 }
@@ -163,13 +169,16 @@ async fn records_under_a_stale_fence_are_not_written() {
     let records = chain(2);
     write_audit(
         &mut connection,
-        EXPORT,
+        EXPORT_FENCE,
         move_past(&records[..1]),
         &records[..1],
     )
     .await
-    .expect("written");
-    let stale = LeaseFence { fence: 2, ..EXPORT };
+    .expect("the audit records should be written");
+    let stale = LeaseFence {
+        fence: 2,
+        ..EXPORT_FENCE
+    };
     let refused = write_audit(&mut connection, stale, move_past(&records), &records).await;
     assert!(
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
@@ -183,14 +192,14 @@ async fn records_under_a_stale_fence_are_not_written() {
     let counts = "SELECT (SELECT count(*) FROM audit_events), (SELECT count(*) FROM dispatch_envelopes), \
                   (SELECT string_agg(seq::text, ',') FROM history_cursor)";
     assert_eq!(store.sql(counts), "1|0|1");
-    // each duty has a fence of its own
+    // each lease has its own fence, so a write under another lease is accepted
     write_audit(&mut connection, LEASE_FENCE, move_past(&records), &records)
         .await
-        .expect("written");
+        .expect("the audit records should be written");
 }
 
-fn envelope(number: u64) -> Envelope {
-    Envelope {
+fn envelope(number: u64) -> FinishedDelivery {
+    FinishedDelivery {
         dispatch: DispatchId(number),
         agent: agent(1),
         action: "push_config".to_owned(),
@@ -211,7 +220,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
         let mut all: Vec<_> = (1..=9).map(envelope).collect();
-        all[3] = Envelope {
+        all[3] = FinishedDelivery {
             sent_ms: None,
             sent_by: None,
             config_hash: None,
@@ -224,8 +233,8 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
             (&all[3..], 9),
             (&all[..2], 2),
         ] {
-            let written = write_envelopes(&mut connection, EXPORT, move_to(seq), batch).await;
-            written.expect("written");
+            let written = write_envelopes(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
+            written.expect("the write should succeed");
         }
         assert_eq!(store.cursor(&dispatch_key(LINEAGE)).await, 9);
         let mut found = Vec::new();
@@ -233,7 +242,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         loop {
             let page = envelopes(&mut connection, agent(1), below, 4)
                 .await
-                .expect("a page");
+                .expect("the query should succeed");
             let Some(last) = page.last() else { break };
             below = Some((last.finished_ms, last.dispatch));
             found.extend(page);
@@ -251,17 +260,17 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
 }
 
 #[tokio::test]
-async fn old_records_and_deliveries_have_a_retention_of_their_own() {
+async fn audit_records_and_deliveries_expire_after_the_audit_period() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let records = chain(6);
-    write_audit(&mut connection, EXPORT, move_past(&records), &records)
+    write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records)
         .await
-        .expect("written");
+        .expect("the audit records should be written");
     let all: Vec<_> = (1..=4).map(envelope).collect();
-    write_envelopes(&mut connection, EXPORT, move_to(4), &all)
+    write_envelopes(&mut connection, EXPORT_FENCE, move_to(4), &all)
         .await
-        .expect("written");
+        .expect("the deliveries should be written");
     let periods = |now_ms| RetentionPeriods {
         now_ms,
         history_days: 30,
@@ -271,29 +280,29 @@ async fn old_records_and_deliveries_have_a_retention_of_their_own() {
     let now_ms = 1_764_000_000_002 + days_ms;
     let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
     let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1))
         .await
-        .expect("swept");
+        .expect("the sweep should succeed");
     assert_eq!((swept.audit, swept.deliveries), (2, 1));
 }
 
 #[tokio::test]
-async fn records_that_the_encoding_cannot_represent_are_written_in_ascii() {
+async fn characters_outside_the_database_encoding_are_escaped() {
     let server = Server::shared(Version::Distribution);
     let create = "CREATE DATABASE latin_audit ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
     server.sql("postgres", create);
     let name = "latin_audit".to_owned();
     let url = server.url(&name);
-    let store = Store::of(crate::postgres::Database { name, url }, "").await;
+    let store = Store::from_database(crate::postgres::Database { name, url }, "").await;
     let mut connection = store.connection().await;
     let mut records = chain(3);
     let record = Arc::make_mut(&mut records[1]);
     record.target = "日".into();
     record.before = r#"{"a":"日"}"#.into();
-    let written = write_audit(&mut connection, EXPORT, move_past(&records), &records).await;
-    assert_eq!(written.expect("written"), 3);
+    let written = write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
+    assert_eq!(written.expect("the write should succeed"), 3);
     let rows = "SELECT string_agg(target, ',' ORDER BY seq) FROM audit_events";
     assert_eq!(store.sql(rows), "edge,\\u{65e5},edge");
 }

@@ -1,4 +1,4 @@
-//! A running single node joins a cluster.
+//! Tests that a running standalone node can join a cluster without a restart.
 
 use serde_json::json;
 
@@ -9,23 +9,23 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     let mut cluster = Cluster::of_one();
     cluster.put_group(1, "shared");
     let token = cluster.join_token(1, &json!({}));
-    // a single node with a cluster and data of its own
+    // node 2 starts as a standalone node with its own data
     cluster.start(2, &[]);
     cluster.put_group(2, "own");
     let pid = cluster.node(2).pid();
     let file = cluster.node(2).data_dir().join("join.token");
-    std::fs::write(&file, &token).expect("the write succeeds");
-    let file = file.to_str().expect("a text").to_owned();
+    std::fs::write(&file, &token).expect("the file should be written");
+    let file = file.to_str().expect("the path should be UTF-8").to_owned();
     let refused = cluster.run_failing(2, &["cluster", "join", "--token-file", &file]);
     assert!(refused.contains("holds groups"), "{refused}");
-    let wrong = json!({"token": token, "peer_address": "127.0.0.1:1", "discard": true});
+    let join_request = json!({"token": token, "peer_address": "127.0.0.1:1", "discard": true});
     assert_eq!(
         cluster.get(2, "/groups/own")["name"],
         "own",
         "the node is unchanged"
     );
-    let (status, response) = cluster.post(2, "/cluster/join", &wrong);
-    // this address is tried first, then those in the token
+    let (status, response) = cluster.post(2, "/cluster/join", &join_request);
+    // the node tries the unreachable `peer_address` first, then the addresses in the token
     assert_eq!(
         (status, &response["state"]),
         (202, &json!("joining")),
@@ -43,13 +43,17 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     assert_eq!(cluster.node(2).pid(), pid, "the same process");
     let (status, _) = cluster.try_request(2, reqwest::Method::GET, "/groups/own", None);
     assert_eq!(status, 404);
-    let aside = std::fs::read_dir(cluster.node(2).data_dir()).expect("a directory");
-    let is_aside = |name: &str| name.starts_with("set-aside-");
-    let kept = aside.filter(|entry| {
-        let name = entry.as_ref().expect("an entry").file_name();
-        is_aside(&name.to_string_lossy())
+    let entries =
+        std::fs::read_dir(cluster.node(2).data_dir()).expect("the directory should be readable");
+    let is_set_aside = |name: &str| name.starts_with("set-aside-");
+    let set_aside = entries.filter(|entry| {
+        let name = entry
+            .as_ref()
+            .expect("the entry should be readable")
+            .file_name();
+        is_set_aside(&name.to_string_lossy())
     });
-    assert_eq!(kept.count(), 1, "its previous data is kept");
-    let (status, response) = cluster.post(2, "/cluster/join", &wrong);
+    assert_eq!(set_aside.count(), 1, "its previous data is kept");
+    let (status, response) = cluster.post(2, "/cluster/join", &join_request);
     assert_eq!((status, &response["code"]), (409, &json!("already_member")));
 }

@@ -1,4 +1,4 @@
-//! `/regions`: adds, lists and removes the clusters that this one may call.
+//! `/regions`: adds, lists and removes regions, which are the other Ampora clusters that this cluster may call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,14 +28,15 @@ use crate::regions::wire::{
 };
 use crate::regions::{CallError, Link};
 
-/// The time limit for accepting an invitation, which includes a write in the other cluster.
+/// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
+/// log.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A request to accept an invitation.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRegion {
-    /// The name of the inviting cluster. If that has none yet, it takes this one.
+    /// The name of the inviting cluster. If that cluster has no name yet, it adopts this name.
     name: Arc<str>,
     /// The token of the invitation.
     #[schema(max_length = 4096)]
@@ -119,19 +120,20 @@ pub(super) async fn add(
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }
 
-/// Accepts the invitation in the other cluster. Returns that cluster's answer and roster.
+/// Accepts the invitation in the other cluster. Returns that cluster's response and its roster (the keys and addresses
+/// of its nodes).
 async fn accept(
     api: &Api,
     write: &WriteRequest,
     link: &Link,
     invited: Option<Arc<str>>,
 ) -> Result<(Contact, Roster), CallError> {
-    let form = Acceptance {
+    let acceptance = Acceptance {
         region: Arc::clone(&link.name),
         invited,
         roster: contact::own_roster(api).into(),
     };
-    let request = remote::request("", Method::POST, ACCEPT_PATH, json!(form).to_string())?;
+    let request = remote::request("", Method::POST, ACCEPT_PATH, json!(acceptance).to_string())?;
     let answer = link
         .call(
             with_operator_headers(request, write),
@@ -141,7 +143,7 @@ async fn accept(
         .await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
-    if form
+    if acceptance
         .invited
         .is_some_and(|own_name| own_name != contact.invited)
     {
@@ -174,7 +176,7 @@ pub(super) async fn remove(
             .propose(&api, change(&name, None, RegionStep::Remove))
             .await?,
     )?;
-    // A replayed request must not affect a region that was added again.
+    // Notify the region only if it is gone now. If this request is a replay, the region may have been added again.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {
             remote.check_reachable()?;

@@ -1,7 +1,7 @@
 //! Generates events with a realistic mix of kinds: mostly health, some configuration statuses, and few others.
 
 use ampora_raft::ids::{Fence, InstanceUid};
-use ampora_storage::history::event::{Event, EventKind, Spooled};
+use ampora_storage::history::event::{Event, EventKind, SpooledEvent};
 
 /// Kinds of events in their usual proportions.
 const KINDS: [EventKind; 10] = [
@@ -23,8 +23,8 @@ pub(crate) fn agent(number: u64) -> InstanceUid {
     InstanceUid::from_u128(spread | 1)
 }
 
-/// Returns the event with this number. Agents and kinds take turns.
-pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> Spooled {
+/// Returns the event with this number. Consecutive events cycle through the agents and the kinds.
+pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> SpooledEvent {
     let number = seq % agents;
     let kind = KINDS[usize::try_from(seq / agents + number).unwrap_or_default() % KINDS.len()];
     let body = match kind {
@@ -41,7 +41,7 @@ pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> Spooled {
             r#"{{"name":"edge-{number}","agent_type":"otelcol-contrib","agent_version":"0.139.0","labels":{{"env":"prod","host.name":"edge-{number}","os.type":"linux","region":"eu-west-1"}},"capabilities":["ReportsStatus","AcceptsRemoteConfig","ReportsEffectiveConfig","ReportsHealth"]}}"#
         ),
     };
-    Spooled {
+    SpooledEvent {
         seq,
         event: Event {
             at_ms,

@@ -1,6 +1,6 @@
 //! A node that belongs to a cluster but has no data yet.
 //!
-//! It is live but not ready, and reports the reason.
+//! Its liveness endpoint succeeds, but its readiness endpoint fails and reports the reason.
 
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
@@ -24,26 +24,26 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     });
     cluster.stop(2);
     cluster.stop(1);
-    // an identity without data, as between being accepted and receiving the first entry
+    // leave the node with an identity but no data, as if it had been accepted but had not received a log entry yet
     let home = cluster.home_of(2);
-    std::fs::remove_dir_all(home.join("data/store")).expect("a store");
-    let free = TcpListener::bind("127.0.0.2:0").expect("a port");
-    let admin: SocketAddr = free.local_addr().expect("a local address");
+    std::fs::remove_dir_all(home.join("data/store")).expect("the directory should be removed");
+    let free = TcpListener::bind("127.0.0.2:0").expect("a port should be free");
+    let admin: SocketAddr = free.local_addr().expect("the socket should be bound");
     drop(free);
     let mut args = cluster.args_of(2);
     args.extend(["--set".to_owned(), format!("admin.listen={admin}")]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let ready = format!("http://{admin}/health/ready");
+    let ready_url = format!("http://{admin}/health/ready");
     let started = std::thread::scope(|scope| {
         let started = scope.spawn(|| support::start_in(&home, &args));
-        let why = eventually("the reason why the node is not ready", TIMEOUT, || {
-            let (status, printed) = cluster.fetch(&ready);
+        let reason = eventually("the reason why the node is not ready", TIMEOUT, || {
+            let (status, printed) = cluster.fetch(&ready_url);
             let reason = printed["parts"]["opamp"]["reason"].as_str()?.to_owned();
             assert_eq!(status, 503, "{printed}");
             assert_eq!(printed["parts"]["opamp"]["status"], "failed", "{printed}");
             Some(reason)
         });
-        assert_eq!(why, "the node is joining a cluster and catching up");
+        assert_eq!(reason, "the node is joining a cluster and catching up");
         let log = || std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
         eventually(
             "a log message about what the node waits for",
@@ -55,13 +55,13 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
             },
         );
         assert_eq!(cluster.fetch(&format!("http://{admin}/health/live")).0, 200);
-        assert_eq!(cluster.fetch(&ready).0, 503, "no other node is running");
+        assert_eq!(cluster.fetch(&ready_url).0, 503, "no other node is running");
         cluster.start_again(1);
-        started.join().expect("the node becomes ready")
+        started.join().expect("the node should become ready")
     });
     cluster.insert_node(2, started);
     eventually("the node is ready", CAUGHT_UP_WITHIN, || {
-        (cluster.fetch(&ready).0 == 200).then_some(())
+        (cluster.fetch(&ready_url).0 == 200).then_some(())
     });
     assert_eq!(cluster.get(2, "/groups/shared")["name"], "shared");
 }
@@ -77,7 +77,7 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
     let home = cluster.home_of(2);
     let started = std::thread::scope(|scope| {
         let started = scope.spawn(|| support::start_in(&home, &args));
-        // attempts are more frequent than requests to a member that responds
+        // the node keeps retrying while the member is down
         eventually(
             "repeated log messages about the unreachable member",
             TIMEOUT,
@@ -87,7 +87,7 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
             },
         );
         cluster.start_again(1);
-        started.join().expect("the node becomes ready")
+        started.join().expect("the node should become ready")
     });
     cluster.insert_node(2, started);
     cluster.until(1, "/cluster", "node 2 is a member", |view| {

@@ -1,4 +1,4 @@
-//! Nodes with different kinds of Postgres databases: empty, migrated by a newer program, behind a pooler, or
+//! Runs nodes against different kinds of Postgres databases: empty, migrated by a newer program, behind a pooler, or
 //! inaccessible.
 
 use std::thread;
@@ -6,7 +6,7 @@ use std::thread;
 use rcgen::{CertificateParams, KeyPair};
 
 use super::fleet::Fleet;
-use super::setup::{ExpectedResponses, setting};
+use super::setup::{ExpectedResponses, postgres_setting};
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
@@ -16,13 +16,13 @@ const AGENTS: usize = 20;
 
 /// Runs `ampora migrate` and returns its output.
 fn migrate(url: &str) -> String {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temporary directory should be created");
     let output = ampora(home.path())
-        .args(["migrate", "--set", &setting(url)])
+        .args(["migrate", "--set", &postgres_setting(url)])
         .output()
         .expect("the binary runs");
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("a text")
+    String::from_utf8(output.stdout).expect("the output should be UTF-8")
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.
@@ -33,7 +33,7 @@ fn assert_exports_once(cluster: &Cluster, tables: &Tables<'_>) {
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     cluster.assert_operational(1, &uid);
     fleet.stop();
-    tables.until("disconnected", before + AGENTS as u64);
+    tables.wait_for_events("disconnected", before + AGENTS as u64);
     tables.assert_complete();
     assert_eq!(cluster.page(1, &uid, "kind=connected")["complete"], true);
 }
@@ -42,7 +42,7 @@ fn assert_exports_once(cluster: &Cluster, tables: &Tables<'_>) {
 fn two_nodes_that_start_at_once_create_the_tables_once() {
     let server = Server::shared(Version::Oldest);
     let database = server.database();
-    let url = setting(&database.url);
+    let url = postgres_setting(&database.url);
     let nodes = [0, 1].map(|_| {
         let url = url.clone();
         thread::spawn(move || {
@@ -72,14 +72,14 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
         server,
         database: &database,
     };
-    let url = setting(&database.url);
-    let mut newest = 0;
-    for lineages in 1..=2 {
+    let url = postgres_setting(&database.url);
+    let mut previous_max_order = 0;
+    for cluster_count in 1..=2 {
         let cluster = Cluster::one_with(&[&url]);
         assert_exports_once(&cluster, &tables);
         eventually("its audit records are written", 2 * TIMEOUT, || {
             let count = tables.number("SELECT count(DISTINCT lineage) FROM audit_events");
-            (count == lineages).then_some(())
+            (count == cluster_count).then_some(())
         });
         // the agents have the same instance UIDs; their latest state must come from the newer cluster, although its
         // fences are smaller
@@ -89,12 +89,13 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
             "the latest states of its agents are written",
             2 * TIMEOUT,
             || {
-                let count =
-                    tables.number(&format!("SELECT count(*) {disconnected_sql} > {newest}"));
+                let count = tables.number(&format!(
+                    "SELECT count(*) {disconnected_sql} > {previous_max_order}"
+                ));
                 (count == AGENTS as u64).then_some(())
             },
         );
-        newest = tables
+        previous_max_order = tables
             .number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
         drop(cluster);
         // simulate that leases changed often in the old cluster
@@ -116,7 +117,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         "INSERT INTO ampora_schema_history SELECT 999, 'later', applied_on, checksum \
          FROM ampora_schema_history WHERE version = 1",
     );
-    let cluster = Cluster::one_with(&[&setting(&database.url)]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     cluster.wait_for_degraded(1, &["version 999"]);
     let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
@@ -139,7 +140,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     tables.sql("DELETE FROM ampora_schema_history WHERE version = 999");
     cluster.wait_for_export(1);
     fleet.stop();
-    tables.until("disconnected", AGENTS as u64);
+    tables.wait_for_events("disconnected", AGENTS as u64);
     tables.assert_complete();
 }
 
@@ -149,7 +150,7 @@ fn a_pooler_is_sufficient_once_the_tables_exist() {
     let database = server.database();
     let pooler = server.pooler("transaction", 4);
     let url = pooler.url(&database.name);
-    let cluster = Cluster::one_with(&[&setting(&url)]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&url)]);
     let reason = cluster.wait_for_degraded(1, &["transaction mode"]);
     assert!(reason.contains("ampora migrate"), "{reason}");
     migrate(&database.url);
@@ -162,11 +163,13 @@ fn a_pooler_is_sufficient_once_the_tables_exist() {
 }
 
 /// Starts a server with a certificate that no client trusts.
-fn with_certificate() -> (Server, Database) {
+fn start_with_untrusted_certificate() -> (Server, Database) {
     let server = Server::start(Version::Newest, Listen::Loopback, &[]);
     let params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
-    let key = KeyPair::generate().expect("a key");
-    let certificate = params.self_signed(&key).expect("a certificate");
+    let key = KeyPair::generate().expect("a key should be generated");
+    let certificate = params
+        .self_signed(&key)
+        .expect("the certificate should be valid");
     server.write("server.crt", &certificate.pem());
     server.write("server.key", &key.serialize_pem());
     server.stop();
@@ -178,7 +181,7 @@ fn with_certificate() -> (Server, Database) {
 
 #[test]
 fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
-    let (server, database) = with_certificate();
+    let (server, database) = start_with_untrusted_certificate();
     let name = &database.name;
     let valid_url = server.tcp_url(name);
     let cases = [
@@ -202,7 +205,7 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         ),
     ];
     for (url, reason) in cases {
-        let cluster = Cluster::one_with(&[&setting(&url)]);
+        let cluster = Cluster::one_with(&[&postgres_setting(&url)]);
         cluster.wait_for_degraded(1, &[reason]);
         let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
         let uid = cluster.agents(1, AGENTS).swap_remove(0);
@@ -211,7 +214,7 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         fleet.stop();
         cluster.assert_no_password_logged(1);
     }
-    let cluster = Cluster::one_with(&[&setting(&format!("{valid_url}?sslmode=require"))]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&format!("{valid_url}?sslmode=require"))]);
     let tables = Tables {
         server: &server,
         database: &database,

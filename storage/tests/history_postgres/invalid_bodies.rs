@@ -1,18 +1,19 @@
-//! Bodies that JSONB cannot store: they are stored in escaped form and do not block the batch.
+//! Tests event bodies that the Postgres type JSONB cannot store. They are stored in escaped form and do not block the
+//! rest of their batch.
 
 use ampora_raft::ids::Fence;
-use ampora_storage::history::event::{Document, EventKind, Spooled};
+use ampora_storage::history::event::{Document, EventKind, SpooledEvent};
 use ampora_storage::history::export::Batch;
 use ampora_storage::history::query::Query;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{document, history};
 
-use crate::data::{LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
+use crate::fixtures::{LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
 use crate::postgres::{Database, Server, Version};
 
-/// Returns bodies, and whether each is restored when it is read. The others stay escaped, because JSON parsers reject
-/// them too.
+/// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
+/// escaped, because JSON parsers reject them too.
 fn hostile_bodies() -> Vec<(String, bool)> {
     let deep = |levels| format!(r#"{{"a":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
     vec![
@@ -42,12 +43,12 @@ fn is_escaped(body: &str) -> bool {
     body.starts_with(r#"{"escaped": ""#)
 }
 
-fn value(body: &str) -> serde_json::Value {
+fn parse_json(body: &str) -> serde_json::Value {
     serde_json::from_str(body).unwrap_or_else(|_| panic!("{body}"))
 }
 
 /// Returns events that alternate between valid and invalid bodies.
-fn mixed_events() -> Vec<(Spooled, bool)> {
+fn mixed_events() -> Vec<(SpooledEvent, bool)> {
     let now_ms = now_ms();
     let bodies = hostile_bodies()
         .into_iter()
@@ -58,7 +59,7 @@ fn mixed_events() -> Vec<(Spooled, bool)> {
         .collect()
 }
 
-fn page() -> Query {
+fn query_all() -> Query {
     Query {
         agent: agent(1),
         since_ms: None,
@@ -75,24 +76,26 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
         let (events, restored): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
-        let last = events.last().expect("not empty").seq;
+        let last = events.last().expect("the list should not be empty").seq;
         assert_eq!(
             write(&mut connection, source(1), &events)
                 .await
-                .expect("written"),
+                .expect("the write should succeed"),
             last
         );
-        assert_eq!(store.rows(), (last, last));
-        let items = history(&mut connection, &page()).await.expect("a page");
+        assert_eq!(store.event_counts(), (last, last));
+        let items = history(&mut connection, &query_all())
+            .await
+            .expect("the query should succeed");
         for ((item, original), is_restored) in items.iter().rev().zip(&events).zip(restored) {
             assert_eq!(item.position.seq, original.seq);
             let body = &*original.event.body;
             assert_eq!(!is_escaped(&item.body), is_restored, "{version:?}: {body}");
             if is_restored && !body.contains("9999") && !body.contains("1e300") {
-                assert_eq!(value(&item.body), value(body));
+                assert_eq!(parse_json(&item.body), parse_json(body));
             }
         }
-        // no other body was escaped: rejected bodies are located one by one
+        // no valid body was escaped, because the writer isolates each body that the server rejects
         let escaped = "SELECT count(*) FROM agent_status_history WHERE body ? 'escaped'";
         assert_eq!(store.sql(escaped), "17");
         let text = r#"SELECT body ->> 'escaped' FROM agent_status_history WHERE seq = 2"#;
@@ -111,7 +114,7 @@ async fn the_latest_state_accepts_invalid_bodies_too() {
         bad.event.kind = EventKind::ALL[number % 7];
         let bad = [bad];
         let written = write_latest(&mut connection, &batch(source(1), &bad), LINEAGE).await;
-        assert_eq!(written.expect("written"), seq, "{body}");
+        assert_eq!(written.expect("the write should succeed"), seq, "{body}");
     }
     let kinds = store.sql(
         "SELECT count(*), sum((SELECT count(*) FROM jsonb_object_keys(state))) FROM agent_latest",
@@ -129,7 +132,7 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
     }];
     let mut events = Vec::new();
     for (number, (body, _)) in hostile_bodies().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("fits into u8"));
+        let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
         let mut referring = event(number as u64 + 1, now_ms(), "{}");
         referring.event.document = Some(hash);
         events.push(referring);
@@ -144,24 +147,24 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
             ..batch(stream, &events)
         };
         let written = write_events(&mut connection, &batch, 30, LINEAGE).await;
-        assert_eq!(written.expect("written"), batch.upto);
+        assert_eq!(written.expect("the write should succeed"), batch.upto);
     }
     assert_eq!(
         store.sql("SELECT count(*) FROM history_documents"),
         documents.len().to_string()
     );
     for (number, (body, is_restored)) in hostile_bodies().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("fits into u8"));
+        let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
         let stored = document(&mut connection, &hash)
             .await
-            .expect("query succeeds")
-            .expect("the value exists");
+            .expect("the document query should succeed")
+            .expect("the value should exist");
         assert_eq!(!is_escaped(&stored), is_restored, "{body}");
     }
-    let none = document(&mut connection, &hash(99))
+    let missing = document(&mut connection, &hash(99))
         .await
-        .expect("query succeeds");
-    assert_eq!(none, None);
+        .expect("the document query should succeed");
+    assert_eq!(missing, None);
 }
 
 #[tokio::test]
@@ -171,7 +174,7 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     let create = "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0";
     server.sql("postgres", create);
     let url = server.url(&name);
-    let store = Store::of(Database { name, url }, "").await;
+    let store = Store::from_database(Database { name, url }, "").await;
     let mut connection = store.connection().await;
     let now_ms = now_ms();
     let bodies = [r#"{"a":"é"}"#, r#"{"a":"日本 😀"}"#, r#"{"a":"ü"}"#];
@@ -182,14 +185,20 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     assert_eq!(
         write(&mut connection, source(1), &events)
             .await
-            .expect("written"),
+            .expect("the write should succeed"),
         3
     );
     let written = write_latest(&mut connection, &batch(source(1), &events), LINEAGE).await;
-    assert_eq!(written.expect("written"), 3);
-    let items = history(&mut connection, &page()).await.expect("a page");
-    let read: Vec<_> = items.iter().rev().map(|item| value(&item.body)).collect();
-    assert_eq!(read, bodies.map(value));
+    assert_eq!(written.expect("the write should succeed"), 3);
+    let items = history(&mut connection, &query_all())
+        .await
+        .expect("the query should succeed");
+    let read: Vec<_> = items
+        .iter()
+        .rev()
+        .map(|item| parse_json(&item.body))
+        .collect();
+    assert_eq!(read, bodies.map(parse_json));
     let escaped = store.sql("SELECT count(*) FROM agent_status_history WHERE body ? 'escaped'");
     assert_eq!(escaped, "1");
 }

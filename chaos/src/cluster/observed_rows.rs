@@ -1,4 +1,4 @@
-//! Reports every applied entry to the invariant checks, then passes it to the rows.
+//! A wrapper around the row store that reports every applied log entry to the invariant checks before storing it.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 
 use crate::invariants::Oracle;
 
-/// The rows, and the invariant checks that observe them.
+/// A row store whose changes are reported to the [`Oracle`].
 #[derive(Debug)]
 pub(super) struct ObservedRows {
     pub(super) node: NodeId,
@@ -25,7 +25,7 @@ impl RowStore for ObservedRows {
     }
 
     fn stage(&self, change: EntryChanges) {
-        self.oracle.applied(self.node, &change);
+        self.oracle.on_applied(self.node, &change);
         self.rows.stage(change);
     }
 

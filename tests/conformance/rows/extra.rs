@@ -1,4 +1,5 @@
-//! Requirements beyond the checklist: heartbeats cause no writes, and no input crashes the server.
+//! Requirements that the conformance checklist does not cover, for example that heartbeats cause no writes and that no
+//! input crashes the server.
 
 use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed};
 use prost::Message;
@@ -13,23 +14,23 @@ use crate::ws::{self, BINARY, UPGRADE, Ws};
 use super::v_enrollment;
 
 /// The tests by name.
-pub(crate) const BEYOND: &[(&str, fn())] = &[
+pub(crate) const EXTRA_TESTS: &[(&str, fn())] = &[
     ("heartbeats_write_nothing", heartbeats_write_nothing),
     (
-        "quick_words_end_with_the_last",
-        quick_words_end_with_the_last,
+        "the_last_of_several_quick_reports_is_stored",
+        the_last_of_several_quick_reports_is_stored,
     ),
     (
-        "gateways_may_carry_many_agents_in_turn",
-        gateways_may_carry_many_agents_in_turn,
+        "a_gateway_can_serve_many_agents_over_time",
+        a_gateway_can_serve_many_agents_over_time,
     ),
     (
         "agents_beyond_the_limit_write_nothing",
         agents_beyond_the_limit_write_nothing,
     ),
     (
-        "no_bytes_bring_the_server_down",
-        no_bytes_bring_the_server_down,
+        "random_input_does_not_crash_the_server",
+        random_input_does_not_crash_the_server,
     ),
     (
         "a_restart_keeps_agents_and_assignments",
@@ -40,21 +41,24 @@ pub(crate) const BEYOND: &[(&str, fn())] = &[
         v_enrollment::uses_of_a_token_count_distinct_agents,
     ),
     (
-        "an_expired_token_stops_new_agents_alone",
-        v_enrollment::an_expired_token_stops_new_agents_alone,
+        "an_expired_token_rejects_only_new_agents",
+        v_enrollment::an_expired_token_rejects_only_new_agents,
     ),
     (
-        "labels_of_a_token_hide_what_agents_claim",
-        v_enrollment::labels_of_a_token_hide_what_agents_claim,
-    ),
-    ("places_survive_a_kill", v_enrollment::places_survive_a_kill),
-    (
-        "a_uid_that_was_given_out_is_bound_too",
-        v_enrollment::a_uid_that_was_given_out_is_bound_too,
+        "token_labels_override_reported_labels",
+        v_enrollment::token_labels_override_reported_labels,
     ),
     (
-        "a_uid_that_was_asked_for_costs_one_use",
-        v_enrollment::a_uid_that_was_asked_for_costs_one_use,
+        "enrollments_survive_a_crash",
+        v_enrollment::enrollments_survive_a_crash,
+    ),
+    (
+        "an_assigned_uid_is_bound_to_its_token",
+        v_enrollment::an_assigned_uid_is_bound_to_its_token,
+    ),
+    (
+        "requesting_a_uid_counts_as_one_token_use",
+        v_enrollment::requesting_a_uid_counts_as_one_token_use,
     ),
 ];
 
@@ -65,7 +69,7 @@ fn log_index(server: &Server) -> f64 {
     server.metric("ampora_raft_last_log_index")
 }
 
-/// Waits until the log has been idle for longer than reports are delayed. Returns its last index.
+/// Waits until the log has not growth for 6 s, which is longer than the server delays reports. Returns its last index.
 fn wait_for_idle_log(server: &Server) -> f64 {
     let began = Stopwatch::now();
     let (mut last, mut since) = (log_index(server), Stopwatch::now());
@@ -102,8 +106,8 @@ fn heartbeats_write_nothing() {
     }
 }
 
-/// The log may be slower than the agent. The last report of the agent must still be the final state in the fleet.
-fn quick_words_end_with_the_last() {
+/// An agent may report faster than the log is written. Its last report must still become the stored state.
+fn the_last_of_several_quick_reports_is_stored() {
     let server = crate::server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -118,16 +122,16 @@ fn quick_words_end_with_the_last() {
         agent.next();
         agent.next();
         let healthy = round % 2 == 1;
-        agent.send_part(|message| message.health = Some(messages::health(healthy, "after it")));
-        let view = server.agent("what was said after it", agent.uid, |agent| {
+        agent.send_part(|message| message.health = Some(messages::health(healthy, "later report")));
+        let view = server.wait_for_agent("the later report", agent.uid, |agent| {
             agent["health"]["healthy"] == healthy
         });
         assert_eq!(view["config"]["status"], "applied", "round {round}");
     }
 }
 
-/// A gateway may carry more agents one after another than the limit for one connection.
-fn gateways_may_carry_many_agents_in_turn() {
+/// The limit on agents per connection counts only connected agents, so a gateway may serve more of them over time.
+fn a_gateway_can_serve_many_agents_over_time() {
     let server = Server::start(&[]);
     let mut ws = Ws::open(server.opamp, Server::PATH);
     for _ in 0..500 {
@@ -177,7 +181,7 @@ impl Rng {
     }
 
     fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() >> 1).expect("64 bits") % bound
+        usize::try_from(self.next() >> 1).expect("usize should have 64 bits") % bound
     }
 
     fn bytes(&mut self, length: usize) -> Vec<u8> {
@@ -185,11 +189,11 @@ impl Rng {
     }
 }
 
-fn no_bytes_bring_the_server_down() {
+fn random_input_does_not_crash_the_server() {
     let server = Server::start(&[]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let state_of = |server: &Server, agent: &Agent<'_>| {
-        let agent = server.agent("the agent", agent.uid, |_| true);
+        let agent = server.wait_for_agent("the agent", agent.uid, |_| true);
         (
             agent["labels"].clone(),
             agent["health"].clone(),
@@ -197,20 +201,20 @@ fn no_bytes_bring_the_server_down() {
         )
     };
     let before = state_of(&server, &bystander);
-    let memory = server.peak_memory();
-    let mut numbers = Rng(0x9E37_79B9_7F4A_7C15);
+    let initial_peak = server.peak_memory();
+    let mut rng = Rng(0x9E37_79B9_7F4A_7C15);
     let valid = Agent::new(&server, Via::Http).full().encode_to_vec();
     for round in 0..300 {
-        let length = numbers.below(400);
+        let length = rng.below(400);
         let mut bytes = if round % 2 == 0 {
-            numbers.bytes(length)
+            rng.bytes(length)
         } else {
             valid.clone()
         };
         if round % 2 == 1 {
-            for _ in 0..=numbers.below(4) {
-                let at = numbers.below(bytes.len());
-                bytes[at] = numbers.bytes(1)[0];
+            for _ in 0..=rng.below(4) {
+                let at = rng.below(bytes.len());
+                bytes[at] = rng.bytes(1)[0];
             }
         }
         match round % 5 {
@@ -222,7 +226,7 @@ fn no_bytes_bring_the_server_down() {
             }
             2 => {
                 let mut ws = Ws::open(server.opamp, Server::PATH);
-                ws.send(BINARY, &ws::framed(&bytes));
+                ws.send(BINARY, &ws::with_header(&bytes));
                 ws.message();
             }
             3 => {
@@ -248,8 +252,8 @@ fn no_bytes_bring_the_server_down() {
         before,
         "the state of other agents is unchanged"
     );
-    let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
+    let growth = server.peak_memory().saturating_sub(initial_peak);
+    assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
     assert_eq!(
         http::once(server.admin, "GET", "/health/ready", &[], b"").status,
         200
@@ -258,7 +262,7 @@ fn no_bytes_bring_the_server_down() {
 
 fn a_restart_keeps_agents_and_assignments() {
     let mut server = Server::start(&[]);
-    let mut known = Vec::new();
+    let mut saved_agents = Vec::new();
     for (via, config_status) in [(Via::WebSocket, Applied), (Via::Http, Failed)] {
         let mut agent = Agent::introduced(&server, via);
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -269,10 +273,10 @@ fn a_restart_keeps_agents_and_assignments() {
         } else {
             "failed"
         };
-        server.agent("the status", agent.uid, |agent| {
+        server.wait_for_agent("the status", agent.uid, |agent| {
             agent["config"]["status"] == status
         });
-        known.push((
+        saved_agents.push((
             via,
             status,
             hash,
@@ -287,18 +291,18 @@ fn a_restart_keeps_agents_and_assignments() {
         } else {
             server.stop_and_restart()
         };
-        for (via, status, hash, uid, label, sequence) in &mut known {
+        for (via, status, hash, uid, label, sequence) in &mut saved_agents {
             let mut agent = Agent::with_uid(&server, *via, *uid, label.clone());
             agent.sequence = *sequence;
             let replies = agent.send_heartbeats(3);
             agent.wait_for_session();
             let later = agent.send_heartbeats(3);
-            let mut all = replies.iter().chain(&later);
+            let mut all_replies = replies.iter().chain(&later);
             assert!(
-                all.all(|reply| reply.remote_config.is_none()),
-                "{status}: it was offered once"
+                all_replies.all(|reply| reply.remote_config.is_none()),
+                "{status}: the configuration is not offered again"
             );
-            let view = server.agent("the agent", *uid, |_| true);
+            let view = server.wait_for_agent("the agent", *uid, |_| true);
             assert_eq!(view["config"]["reported_hash"], hex::encode(hash));
             assert_eq!(view["config"]["status"], *status);
             *sequence = agent.sequence;

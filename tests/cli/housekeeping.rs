@@ -1,32 +1,32 @@
-//! Labels, removal of agents and differences between versions on the command line, and idempotency keys across a
-//! restart.
+//! Tests the commands that label and forget agents and compare versions, the limit on the number of agents, and
+//! idempotency keys across restarts.
 
 use serde_json::{Value, json};
 
 use super::agent::{Agent, CAPABLE};
 use super::fleet::{TIMEOUT, connect_agent};
-use super::{assert_contains, json, line, run, run_with};
+use super::{assert_contains, json, run, run_line, run_with_input};
 use crate::support::{Node, eventually, start, start_in};
 
 #[test]
-fn labels_can_be_added_tried_and_removed() {
+fn labels_can_be_added_previewed_and_removed() {
     let node = start(&[]);
     let uid = connect_agent(&node, 1, CAPABLE).uid();
-    run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
-    line(&node, "groups put edge --selector env=edge --config edge").ok();
-    let printed = line(&node, &format!("agents label {uid} team=core zone=a")).ok();
+    run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
+    run_line(&node, "groups put edge --selector env=edge --config edge").ok();
+    let printed = run_line(&node, &format!("agents label {uid} team=core zone=a")).ok();
     assert_contains(&printed, &["team=core, zone=a"]);
-    let dry_run = line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
+    let dry_run = run_line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
     assert_contains(
         &dry_run,
         &["would be offered another", "nothing was changed"],
     );
-    let refused = line(
+    let refused = run_line(
         &node,
         &format!("agents label {uid} env=edge --max-affected 0"),
     );
     assert_contains(&refused.failed(1), &["code: too_many_affected"]);
-    let printed = line(&node, &format!("agents label {uid} env=edge zone-")).ok();
+    let printed = run_line(&node, &format!("agents label {uid} env=edge zone-")).ok();
     assert_contains(&printed, &["env=edge, team=core, group edge"]);
     let agent = json(&node, &format!("agents show {uid}"));
     assert_eq!(
@@ -34,12 +34,12 @@ fn labels_can_be_added_tried_and_removed() {
         json!({"env": "edge", "team": "core"})
     );
     assert_eq!(agent["labels"]["env"], "prod");
-    let output = line(&node, &format!("agents show {uid}")).ok();
+    let output = run_line(&node, &format!("agents show {uid}")).ok();
     assert_contains(&output, &["server labels"]);
     let bad = run(&node, &["agents", "label", &uid, "a b=c"]).failed(1);
     assert_contains(&bad, &["code: validation_failed", "/a b"]);
     for words in ["", "team", "=x"] {
-        line(&node, &format!("agents label {uid} {words}")).failed(2);
+        run_line(&node, &format!("agents label {uid} {words}")).failed(2);
     }
 }
 
@@ -48,50 +48,57 @@ fn an_agent_can_be_removed_once_it_is_disconnected() {
     let node = start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let forget = format!("agents forget {}", agent.uid());
-    let refused = line(&node, &forget).failed(1);
+    let refused = run_line(&node, &forget).failed(1);
     assert_contains(
         &refused,
         &["code: agent_connected", "only a disconnected agent"],
     );
-    let id = line(
+    let id = run_line(
         &node,
         &format!("agents restart {} --no-wait -o name", agent.uid()),
     );
     let id = id.ok();
-    // the response to its last message would contain the restart
-    line(&node, &format!("dispatch cancel {id}")).ok();
+    // cancel the restart, because it would otherwise be delivered in the response to the agent's disconnect message
+    run_line(&node, &format!("dispatch cancel {id}")).ok();
     agent.leave();
     eventually("the disconnect", TIMEOUT, || {
         let output = json(&node, &format!("agents show {}", agent.uid()));
         (output["state"] == "disconnected").then_some(())
     });
     let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid());
-    let id = line(&node, &dispatch_request).ok();
-    assert_contains(&line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
+    let id = run_line(&node, &dispatch_request).ok();
+    assert_contains(&run_line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
     let dispatch = json(&node, &format!("dispatch show {id}"));
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
-    assert_contains(&line(&node, &forget).failed(1), &["code: agent_not_found"]);
-    let back = connect_agent(&node, 1, CAPABLE);
-    assert_eq!(back.uid(), agent.uid(), "the agent may connect again");
+    assert_contains(
+        &run_line(&node, &forget).failed(1),
+        &["code: agent_not_found"],
+    );
+    let reconnected = connect_agent(&node, 1, CAPABLE);
+    assert_eq!(
+        reconnected.uid(),
+        agent.uid(),
+        "the agent may connect again"
+    );
 }
 
 #[test]
 fn differences_are_shown_as_patches() {
     let node = start(&[]);
     for body in ["a: 1\nb: 2\n", "a: 1\nb: 3\n"] {
-        run_with(&node, &["configs", "put", "edge", "-"], body).ok();
+        run_with_input(&node, &["configs", "put", "edge", "-"], body).ok();
     }
     let patch = "--- edge@1\n+++ edge@2\n@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: 3\n";
-    assert_eq!(line(&node, "configs diff edge 1 2").ok(), patch);
-    assert_eq!(line(&node, "configs diff edge 1 newest").ok(), patch);
-    assert_eq!(line(&node, "configs diff edge 2 2").ok(), "");
+    assert_eq!(run_line(&node, "configs diff edge 1 2").ok(), patch);
+    assert_eq!(run_line(&node, "configs diff edge 1 newest").ok(), patch);
+    assert_eq!(run_line(&node, "configs diff edge 2 2").ok(), "");
     let response = json(&node, "configs diff edge 2 1");
     assert_eq!(response["files"][0]["change"], "changed");
     assert_contains(
-        &line(&node, "configs diff edge 1 9").failed(1),
+        &run_line(&node, "configs diff edge 1 9").failed(1),
         &["code: version_not_found"],
     );
-    line(&node, "configs diff edge 1 x").failed(2);
+    run_line(&node, "configs diff edge 1 x").failed(2);
 }
 
 /// Sends a request with an idempotency key. Returns the status and the response.
@@ -99,13 +106,17 @@ fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value)
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("the runtime should start");
     runtime.block_on(async {
-        let method = method.parse().expect("a method");
+        let method = method.parse().expect("the method should be valid");
         let url = format!("{}/api/v1{path}", node.admin_url);
         let call = reqwest::Client::new().request(method, url);
         let call = call.bearer_auth(&node.token).header("idempotency-key", key);
-        let response = call.json(body).send().await.expect("an answer");
+        let response = call
+            .json(body)
+            .send()
+            .await
+            .expect("the server should respond");
         let status = response.status().as_u16();
         (status, response.json().await.unwrap_or(Value::Null))
     })
@@ -113,7 +124,7 @@ fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value)
 
 #[test]
 fn a_repeated_key_returns_the_same_response_after_restarts() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let mut node = start_in(home.path(), &[]);
     let uid = connect_agent(&node, 1, CAPABLE).uid();
     let dispatch_request = json!({"action": {"restart": {}}, "target": {"agent": uid}});
@@ -150,21 +161,24 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
 }
 
 #[test]
-fn the_agent_that_left_first_makes_room_unless_it_has_labels() {
+fn the_agent_limit_evicts_the_longest_disconnected_unlabeled_agent() {
     let node = start(&["--set", "agents.max=3"]);
-    let mut gone = [3, 2, 1].map(|number| connect_agent(&node, number, CAPABLE));
-    line(&node, &format!("agents label {} rack=7", gone[0].uid())).ok();
-    for agent in &mut gone {
+    let mut departed = [3, 2, 1].map(|number| connect_agent(&node, number, CAPABLE));
+    run_line(&node, &format!("agents label {} rack=7", departed[0].uid())).ok();
+    for agent in &mut departed {
         agent.leave();
         eventually("the disconnect", TIMEOUT, || {
             let output = json(&node, &format!("agents show {}", agent.uid()));
             (output["state"] == "disconnected").then_some(())
         });
     }
-    assert_contains(&line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);
+    assert_contains(
+        &run_line(&node, "status").ok(),
+        &["opamp ok: 3 of 3 agents"],
+    );
     let are_listed = || {
-        let list = line(&node, "agents list -o name").ok();
-        gone.each_ref().map(|agent| list.contains(&agent.uid()))
+        let list = run_line(&node, "agents list -o name").ok();
+        departed.each_ref().map(|agent| list.contains(&agent.uid()))
     };
     connect_agent(&node, 4, CAPABLE);
     assert_eq!(are_listed(), [true, false, true]);
@@ -173,7 +187,7 @@ fn the_agent_that_left_first_makes_room_unless_it_has_labels() {
     let mut refused = Agent::connect(node.opamp_addr, 6, CAPABLE);
     eventually("a refusal", TIMEOUT, || refused.poll().error_response);
     assert_contains(
-        &line(&node, "status").ok(),
+        &run_line(&node, "status").ok(),
         &["degraded: new agents are refused"],
     );
 }

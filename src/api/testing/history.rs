@@ -22,10 +22,10 @@ impl FakeHistory {
             return Err(error.clone());
         }
         let mut items = self.items.get(&query.agent).cloned().unwrap_or_default();
-        items.retain(|item| query.wants(item));
+        items.retain(|item| query.matches(item));
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
         Ok(HistorySlice {
-            page: PartialPage::of(items, query.limit.into()),
+            page: PartialPage::new(items, query.limit.into()),
             complete: true,
         })
     }
@@ -76,11 +76,11 @@ impl FakeHistory {
 impl TestApp {
     /// Sets the history of an agent.
     pub(crate) fn set_history(&self, uid: InstanceUid, items: Vec<Item>) {
-        self.memory.state.lock().past.items.insert(uid, items);
+        self.memory.state.lock().history.items.insert(uid, items);
     }
 
     /// Makes subsequent history queries fail with `error`.
     pub(crate) fn fail_history(&self, error: HistoryError) {
-        self.memory.state.lock().past.injected_error = Some(error);
+        self.memory.state.lock().history.injected_error = Some(error);
     }
 }

@@ -16,14 +16,14 @@ pub fn compare(seed: u64, program: &Path, out: &mut impl Write) -> anyhow::Resul
     let (mut second, mut second_trace) = spawn_traced_run(seed, program)?;
     let (mut left, mut right) = (Vec::new(), Vec::new());
     let mut lines: u64 = 0;
-    let mut same = true;
+    let mut identical = true;
     loop {
         left.clear();
         right.clear();
         first_trace.read_until(b'\n', &mut left)?;
         second_trace.read_until(b'\n', &mut right)?;
         if left != right {
-            same = false;
+            identical = false;
             writeln!(out, "seed {seed}: line {} differs", lines + 1)?;
             out.write_all(&left)?;
             out.write_all(&right)?;
@@ -36,15 +36,15 @@ pub fn compare(seed: u64, program: &Path, out: &mut impl Write) -> anyhow::Resul
     }
     for run in [&mut first, &mut second] {
         // the process would block on its output, which nothing reads any more
-        if !same {
+        if !identical {
             run.kill()?;
         }
         run.wait()?;
     }
-    if same {
+    if identical {
         writeln!(out, "seed {seed}: {lines} lines, identical in both runs")?;
     }
-    Ok(same && lines > 0)
+    Ok(identical && lines > 0)
 }
 
 fn spawn_traced_run(seed: u64, program: &Path) -> anyhow::Result<(Child, BufReader<ChildStdout>)> {

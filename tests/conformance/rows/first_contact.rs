@@ -1,6 +1,6 @@
-//! New agents.
+//! Tests of newly connected agents.
 //!
-//! They are members of a group and included in lists and counts only after they have reported their description.
+//! An agent joins a group and appears in lists and counts only after it has reported its description.
 
 use std::thread;
 
@@ -13,22 +13,22 @@ use crate::messages;
 use crate::server::Server;
 
 /// The tests by name.
-pub(crate) const NEWCOMERS: &[(&str, fn())] = &[
+pub(crate) const NEW_AGENT_TESTS: &[(&str, fn())] = &[
     (
-        "new_agents_are_offered_what_their_own_group_runs",
-        new_agents_are_offered_what_their_own_group_runs,
+        "new_agents_get_only_their_own_groups_configuration",
+        new_agents_get_only_their_own_groups_configuration,
     ),
     (
-        "an_agent_without_a_description_is_in_no_list",
-        an_agent_without_a_description_is_in_no_list,
+        "an_agent_without_a_description_is_not_listed",
+        an_agent_without_a_description_is_not_listed,
     ),
     (
-        "another_description_leads_to_the_other_group_alone",
-        another_description_leads_to_the_other_group_alone,
+        "a_changed_description_gets_only_the_new_groups_offer",
+        a_changed_description_gets_only_the_new_groups_offer,
     ),
     (
-        "the_first_of_two_that_start_alike_describes_itself_again",
-        the_first_of_two_that_start_alike_describes_itself_again,
+        "a_cloned_agent_is_asked_for_its_full_state",
+        a_cloned_agent_is_asked_for_its_full_state,
     ),
 ];
 
@@ -37,29 +37,29 @@ const THREADS: usize = 10;
 /// Number of agents that each thread connects, one after another.
 const AGENTS_PER_THREAD: usize = 20;
 
-/// Creates a group for all agents, and one with a higher priority for `conf=prod`. Returns the configuration hash of
-/// the latter.
+/// Creates two groups that an agent without labels would match, and a group with a higher priority for `conf=prod`.
+/// Returns the configuration hash of the `prod` group.
 fn create_groups(server: &Server) -> Vec<u8> {
     let file = |body: &'static str| [("", "text/yaml", body.as_bytes())];
     for (name, selector, body) in [
         ("everyone", "*", "everyone: 1\n"),
         ("negative", "conf!=prod, !legacy", "negative: 1\n"),
     ] {
-        let (version, _) = server.version(name, &file(body));
+        let (version, _) = server.create_version(name, &file(body));
         let configuration = json!({"name": name, "version": version});
-        server.group(
+        server.put_group(
             name,
             &json!({"selector": selector, "configuration": configuration}),
         );
     }
-    let (version, hash) = server.version("prod", &file("prod: 1\n"));
+    let (version, hash) = server.create_version("prod", &file("prod: 1\n"));
     let configuration = json!({"name": "prod", "version": version});
     let group = json!({"selector": "conf=prod", "priority": 10, "configuration": configuration});
-    server.group("prod", &group);
+    server.put_group("prod", &group);
     hash
 }
 
-fn new_agents_are_offered_what_their_own_group_runs() {
+fn new_agents_get_only_their_own_groups_configuration() {
     let server = Server::start(&[]);
     let hash = create_groups(&server);
     let connect_agents = |via: Via| {
@@ -69,7 +69,7 @@ fn new_agents_are_offered_what_their_own_group_runs() {
             assert_eq!(agent.offer().config_hash, hash, "{via:?}: the first offer");
             agent.report(&hash, Applied);
             agent.send_heartbeats(2);
-            assert_eq!(agent.offers_seen, 1, "{via:?}: there is no other");
+            assert_eq!(agent.offers_seen, 1, "{via:?}: there is no second offer");
         }
     };
     thread::scope(|scope| {
@@ -83,7 +83,7 @@ fn new_agents_are_offered_what_their_own_group_runs() {
 }
 
 /// Some clients lose their first message before the connection is open.
-fn an_agent_without_a_description_is_in_no_list() {
+fn an_agent_without_a_description_is_not_listed() {
     let server = Server::start(&[]);
     let hash = create_groups(&server);
     for via in BOTH {
@@ -95,7 +95,7 @@ fn an_agent_without_a_description_is_in_no_list() {
             "{via:?}"
         );
         let gauge = "ampora_agents_undescribed";
-        until_true("a line in the log", || {
+        until_true("the log message", || {
             agent.send_heartbeat();
             server.metric(gauge) == 1.0 && server.log().contains(&agent.uid.to_string())
         });
@@ -112,13 +112,15 @@ fn an_agent_without_a_description_is_in_no_list() {
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
         agent.wait_for_session();
-        until_true("no agent is left", || server.metric(gauge) == 0.0);
+        until_true("every agent has a description", || {
+            server.metric(gauge) == 0.0
+        });
         agent.send_part(messages::goodbye);
     }
 }
 
 /// The reports of an agent that changes often reach the fleet only after some seconds.
-fn another_description_leads_to_the_other_group_alone() {
+fn a_changed_description_gets_only_the_new_groups_offer() {
     let server = Server::start(&[]);
     let prod = create_groups(&server);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
@@ -133,7 +135,7 @@ fn another_description_leads_to_the_other_group_alone() {
     agent.report(&prod, Applied);
     // after every change of a group, the server determines the configurations of its agents again
     for priority in 20..40 {
-        server.group(
+        server.put_group(
             "empty",
             &json!({"selector": "conf=none", "priority": priority}),
         );
@@ -144,8 +146,8 @@ fn another_description_leads_to_the_other_group_alone() {
     assert_eq!(agent.offers_seen, 2, "nothing from the previous group");
 }
 
-/// Two agents on cloned machines: the next sequence number of the first one continues that of its clone.
-fn the_first_of_two_that_start_alike_describes_itself_again() {
+/// Two agents on cloned machines share a UID and sequence numbers, so the server sees no gap between their messages.
+fn a_cloned_agent_is_asked_for_its_full_state() {
     let server = Server::start(&[]);
     let prod = create_groups(&server);
     let mut first = Agent::with_uid(&server, Via::WebSocket, messages::uid(), "prod".to_owned());
@@ -164,5 +166,5 @@ fn the_first_of_two_that_start_alike_describes_itself_again() {
     assert_eq!(first.offers_seen, 1, "no configuration of its clone");
     first.hello();
     first.wait_for_session();
-    server.agent("its group", first.uid, |agent| agent["group"] == "prod");
+    server.wait_for_agent("its group", first.uid, |agent| agent["group"] == "prod");
 }

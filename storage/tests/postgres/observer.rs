@@ -1,4 +1,4 @@
-//! An observer for tests, with a clock that is set manually.
+//! Test fixtures: an observer that records queries and has a manual clock, and default connection options.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,12 +9,12 @@ use ampora_storage::postgres::{Observer, Options, Postgres, ServerRole};
 use tokio_postgres::types::ToSql;
 
 #[derive(Default)]
-pub(crate) struct Watcher {
+pub(crate) struct TestObserver {
     now_ms: AtomicU64,
     queries: Mutex<Vec<(&'static str, ServerRole, f64)>>,
 }
 
-impl Watcher {
+impl TestObserver {
     /// Advances the clock.
     pub(crate) fn advance(&self, time: Duration) {
         let ms = u64::try_from(time.as_millis()).expect("the duration fits into u64");
@@ -23,17 +23,25 @@ impl Watcher {
 
     /// Returns the queries since the last call.
     pub(crate) fn take_queries(&self) -> Vec<(&'static str, ServerRole, f64)> {
-        std::mem::take(&mut *self.queries.lock().expect("the lock is not poisoned"))
+        std::mem::take(
+            &mut *self
+                .queries
+                .lock()
+                .expect("the lock should not be poisoned"),
+        )
     }
 }
 
-impl Observer for Watcher {
+impl Observer for TestObserver {
     fn now(&self) -> Duration {
         Duration::from_millis(self.now_ms.load(Ordering::Relaxed))
     }
 
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
-        let mut queries = self.queries.lock().expect("the lock is not poisoned");
+        let mut queries = self
+            .queries
+            .lock()
+            .expect("the lock should not be poisoned");
         queries.push((name, target, seconds));
     }
 }
@@ -45,18 +53,18 @@ pub(crate) fn options(url: &str) -> Options {
         read_url: None,
         max_pool_size: 4,
         tls: None,
-        observer: Arc::new(Watcher::default()),
+        observer: Arc::new(TestObserver::default()),
     }
 }
 
 pub(crate) fn open(url: &str) -> Postgres {
-    Postgres::new(&options(url)).expect("a URL that can be used")
+    Postgres::new(&options(url)).expect("the URL should be valid")
 }
 
 /// A row of the tables that tests copy into.
-pub(crate) struct Pair(pub(crate) i64, pub(crate) String);
+pub(crate) struct TestRow(pub(crate) i64, pub(crate) String);
 
-impl CopyRow for Pair {
+impl CopyRow for TestRow {
     fn columns(&self) -> Vec<&(dyn ToSql + Sync)> {
         vec![&self.0, &self.1]
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use crate::age::Ages;
 use crate::dispatches::{self, DispatchResults, PacedRequests, Responses, Totals, percentile};
+use crate::latency::LatencyHistogram;
 use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds};
@@ -23,27 +23,27 @@ const BASELINE_DURATION: Duration = Duration::from_secs(5);
 const TARGET_MS: f64 = 50.0;
 
 /// Requests a hundred restarts per second, through all nodes in turn.
-pub(crate) async fn hundred_a_second(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn measure_restart_latency(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("100 restarts per second");
     let slots = testbed.slots();
-    let before = Ages::read_from(&testbed.operator, &slots).await;
+    let before = LatencyHistogram::read_from(&testbed.operator, &slots).await;
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(TEST_DURATION).await;
     let responses = pace.stop().await?;
     let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
-    let ages = Ages::read_from(&testbed.operator, &slots).await;
+    let ages = LatencyHistogram::read_from(&testbed.operator, &slots).await;
     report_latency(testbed, "100 restarts per second", &ages.since(&before));
     check_deliveries(testbed, "100 restarts per second", &responses, &results).await
 }
 
 /// Adds a fourth node while restarts are requested.
-pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
+pub(crate) async fn add_learner_under_load(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("a fourth node joins during 100 restarts per second");
     let slots = testbed.slots();
-    let first = Ages::read_from(&testbed.operator, &slots).await;
+    let first = LatencyHistogram::read_from(&testbed.operator, &slots).await;
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(BASELINE_DURATION).await;
-    let before = Ages::read_from(&testbed.operator, &slots).await;
+    let before = LatencyHistogram::read_from(&testbed.operator, &slots).await;
     let began = Stopwatch::now();
     testbed.start(4).await?;
     let ready_after = began.elapsed();
@@ -57,11 +57,11 @@ pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
         })
         .await?;
     let took = began.elapsed();
-    let joined = Ages::read_from(&testbed.operator, &slots).await;
+    let joined = LatencyHistogram::read_from(&testbed.operator, &slots).await;
     tokio::time::sleep(BASELINE_DURATION).await;
     let responses = pace.stop().await?;
-    let last = Ages::read_from(&testbed.operator, &slots).await;
-    testbed.report.figure(
+    let last = LatencyHistogram::read_from(&testbed.operator, &slots).await;
+    testbed.report.record(
         "a fourth node joins during 100 restarts per second: time until it is ready; time until it is an up-to-date learner",
         &format!("{}; {}", seconds(ready_after), seconds(took)),
     );
@@ -73,7 +73,7 @@ pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
     testbed.wait_until_recovered(WAIT_LIMIT).await.map(drop)
 }
 
-fn report_latency(testbed: &mut Testbed, when: &str, ages: &Ages) {
+fn report_latency(testbed: &mut Testbed, when: &str, ages: &LatencyHistogram) {
     let (p50, p99) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
     testbed.report.add_with_target(
         &format!("{when}: time from accepted to the socket, p50 and p99"),
@@ -83,15 +83,15 @@ fn report_latency(testbed: &mut Testbed, when: &str, ages: &Ages) {
     );
 }
 
-/// Checks that every dispatch is finished, including those whose request had no response, and that the agents carried
-/// out what the results report.
+/// Checks that every dispatch is finished, including those whose request had no response, and that the number of
+/// restarts that agents carried out matches the reported results.
 pub(crate) async fn check_deliveries(
     testbed: &mut Testbed,
     when: &str,
     responses: &Responses,
     results: &DispatchResults,
 ) -> anyhow::Result<()> {
-    let took = |percent| percentile(&results.ended_ms, percent);
+    let took = |percent| percentile(&results.finished_ms, percent);
     testbed.report.require(
         &format!("{when}: requested restarts; results with the time from accepted to confirmed"),
         &format!(
@@ -104,7 +104,7 @@ pub(crate) async fn check_deliveries(
         "all finished",
         results.open == 0,
     );
-    let slot = *testbed.slots().last().context("a node")?;
+    let slot = *testbed.slots().last().context("no node is running")?;
     let totals = Totals::of_fleet(&testbed.operator, slot).await?;
     let Totals {
         succeeded,

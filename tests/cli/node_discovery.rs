@@ -1,10 +1,10 @@
-//! How the command line finds a node and its token, and its errors if it does not.
+//! Tests how the command line finds a node and its token, and the errors that it prints if it cannot.
 
 use super::{CommandResult, assert_contains, run};
 use crate::support::{ampora, start, start_in};
 
 #[test]
-fn invalid_arguments_end_with_code_two() {
+fn invalid_arguments_exit_with_code_two() {
     let home = tempfile::tempdir().unwrap();
     for words in [
         &["agents"][..],
@@ -42,8 +42,8 @@ fn invalid_arguments_end_with_code_two() {
         );
         assert!(!result.err.is_empty(), "{words:?}");
     }
-    let left = std::fs::read_dir(home.path()).unwrap().count();
-    assert_eq!(left, 0, "a rejected command creates no files");
+    let created_files = std::fs::read_dir(home.path()).unwrap().count();
+    assert_eq!(created_files, 0, "a rejected command creates no files");
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! Databases with the schema, and events to write to them.
+//! Test fixtures: migrated databases, and events to write to them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
-use ampora_storage::history::event::{Event, EventKind, Spooled, StreamId};
+use ampora_storage::history::event::{Event, EventKind, SpooledEvent, StreamId};
 use ampora_storage::history::export::Batch;
 use ampora_storage::history::spool::Stream;
 use ampora_storage::postgres::cursor;
@@ -22,7 +22,7 @@ pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence {
     fence: 7,
 };
 
-/// The number of the cluster in the database.
+/// The number that identifies the cluster in the database. A cluster that uses the database later gets a higher one.
 pub(crate) const LINEAGE: u64 = 1;
 
 /// An observer that ignores all queries.
@@ -44,25 +44,26 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) async fn new(server: &Server) -> Self {
-        Self::with(server, "").await
+        Self::with_settings(server, "").await
     }
 
     /// Creates a database and runs `settings` before the migrations.
-    pub(crate) async fn with(server: &Server, settings: &str) -> Self {
-        Self::of(server.database(), settings).await
+    pub(crate) async fn with_settings(server: &Server, settings: &str) -> Self {
+        Self::from_database(server.database(), settings).await
     }
 
-    pub(crate) async fn of(database: Database, settings: &str) -> Self {
+    /// Runs the SQL in `settings` on an existing database, then migrates it.
+    pub(crate) async fn from_database(database: Database, settings: &str) -> Self {
         if !settings.is_empty() {
             sql_at(&database.url, settings);
         }
         let pool = pool(&database.url);
-        pool.migrate().await.expect("migrated");
+        pool.migrate().await.expect("the migration should succeed");
         Self { database, pool }
     }
 
     pub(crate) async fn connection(&self) -> PooledConnection {
-        self.pool.primary().await.expect("a connection")
+        self.pool.primary().await.expect("the pool should connect")
     }
 
     /// Runs a query and returns the output of psql.
@@ -71,13 +72,15 @@ impl Store {
     }
 
     /// Returns the number of events, and the number of distinct ones.
-    pub(crate) fn rows(&self) -> (u64, u64) {
+    pub(crate) fn event_counts(&self) -> (u64, u64) {
         let sql = "SELECT count(*), count(DISTINCT (stream, seq)) FROM agent_status_history";
         let text = self.sql(sql);
-        let (rows, distinct) = text.split_once('|').expect("two columns");
+        let (rows, distinct) = text
+            .split_once('|')
+            .expect("the row should have two columns");
         (
-            rows.parse().expect("a number"),
-            distinct.parse().expect("a number"),
+            rows.parse().expect("the value should be a number"),
+            distinct.parse().expect("the value should be a number"),
         )
     }
 
@@ -86,8 +89,10 @@ impl Store {
         let tx = connection
             .begin(Purpose::Read)
             .await
-            .expect("transaction starts");
-        cursor::read(&tx, key).await.expect("a cursor")
+            .expect("the transaction should start");
+        cursor::read(&tx, key)
+            .await
+            .expect("the cursor should be readable")
     }
 }
 
@@ -99,19 +104,21 @@ pub(crate) fn pool(url: &str) -> Postgres {
         tls: None,
         observer: Arc::new(NoopObserver),
     };
-    Postgres::new(&options).expect("a URL")
+    Postgres::new(&options).expect("the URL should be valid")
 }
 
-/// Returns the current time. It is close enough to that of the server.
+/// Returns the current time. The Postgres server runs on the same machine, so its clock agrees.
 pub(crate) fn now_ms() -> u64 {
     #[expect(
         clippy::disallowed_methods,
         reason = "the tests need the current day of the server"
     )]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.expect("after 1970").as_millis()).expect("the time fits into u64")
+    u64::try_from(now.expect("the time should be after 1970").as_millis())
+        .expect("the time fits into u64")
 }
 
+/// Returns the event stream with this ID. A stream holds the events that one process of a node records.
 pub(crate) fn source(stream: u128) -> Stream {
     Stream {
         id: StreamId(stream),
@@ -120,7 +127,7 @@ pub(crate) fn source(stream: u128) -> Stream {
 }
 
 /// Returns events as a batch that starts right before the first of them.
-pub(crate) fn batch(stream: Stream, events: &[Spooled]) -> Batch<'_> {
+pub(crate) fn batch(stream: Stream, events: &[SpooledEvent]) -> Batch<'_> {
     Batch {
         stream,
         from: events.first().map_or(0, |first| first.seq - 1),
@@ -134,8 +141,8 @@ pub(crate) fn agent(number: u128) -> InstanceUid {
     InstanceUid::from_u128(0x0198_0000_0000_7000_8000_0000_0000_0000 + number)
 }
 
-pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> Spooled {
-    Spooled {
+pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> SpooledEvent {
+    SpooledEvent {
         seq,
         event: Event {
             at_ms,
@@ -148,8 +155,8 @@ pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> Spooled {
     }
 }
 
-/// Returns events with these numbers and the current time.
-pub(crate) fn events(seqs: std::ops::RangeInclusive<u64>) -> Vec<Spooled> {
+/// Returns events with these sequence numbers and the current time.
+pub(crate) fn events(seqs: std::ops::RangeInclusive<u64>) -> Vec<SpooledEvent> {
     let now_ms = now_ms();
     seqs.map(|seq| event(seq, now_ms, &format!(r#"{{"n":{seq}}}"#)))
         .collect()
@@ -163,7 +170,7 @@ pub(crate) fn hash(byte: u8) -> BodyHash {
 pub(crate) async fn write(
     connection: &mut PooledConnection,
     stream: Stream,
-    events: &[Spooled],
+    events: &[SpooledEvent],
 ) -> Result<u64, Error> {
     write_events(connection, &batch(stream, events), 30, LINEAGE).await
 }

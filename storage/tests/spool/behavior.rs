@@ -1,4 +1,4 @@
-//! Tests of single rules of the spool.
+//! Tests individual behaviors of the spool, the on-disk queue of agent events that await export.
 
 use std::sync::Arc;
 
@@ -26,56 +26,75 @@ fn event(at_ms: u64, bytes: usize) -> Event {
     }
 }
 
-fn numbers(spool: &Spool, stream: StreamId) -> Vec<u64> {
-    let read = spool.read(stream, 0, 99, usize::MAX).expect("read");
-    read.into_iter().map(|one| one.seq).collect()
+fn stored_seqs(spool: &Spool, stream: StreamId) -> Vec<u64> {
+    let read = spool
+        .read(stream, 0, 99, usize::MAX)
+        .expect("the read should succeed");
+    read.into_iter().map(|spooled| spooled.seq).collect()
 }
 
 #[test]
 fn a_crash_ends_a_stream_and_no_number_is_reused() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
-    spool.append(&[event(1, 2)], &[]).expect("appended");
-    spool.flush().expect("flushed");
-    spool.append(&[event(2, 2)], &[]).expect("appended");
-    assert_eq!(numbers(&spool, StreamId(1)), [1], "only what was flushed");
+    let spool = open(&kv, 1).expect("opening should succeed");
+    spool
+        .append(&[event(1, 2)], &[])
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
+    spool
+        .append(&[event(2, 2)], &[])
+        .expect("the append should succeed");
+    assert_eq!(
+        stored_seqs(&spool, StreamId(1)),
+        [1],
+        "only what was flushed"
+    );
     kv.crash(0);
     assert!(open(&kv, 1).is_err(), "a stream ID can only be used once");
-    let spool = open(&kv, 2).expect("opens");
-    spool.append(&[event(3, 2)], &[]).expect("appended");
-    spool.flush().expect("flushed");
-    assert_eq!(numbers(&spool, StreamId(1)), [1]);
-    let read = spool.read(StreamId(2), 0, 9, usize::MAX).expect("read");
+    let spool = open(&kv, 2).expect("opening should succeed");
+    spool
+        .append(&[event(3, 2)], &[])
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
+    assert_eq!(stored_seqs(&spool, StreamId(1)), [1]);
+    let read = spool
+        .read(StreamId(2), 0, 9, usize::MAX)
+        .expect("the read should succeed");
     assert_eq!((read[0].seq, read[0].event.at_ms), (1, 3));
     let streams: Vec<u128> = spool
         .streams(9)
-        .expect("read")
+        .expect("the streams should be listed")
         .iter()
-        .map(|one| one.id.0)
+        .map(|stream| stream.id.0)
         .collect();
     assert_eq!(streams, [1, 2]);
-    let latest = spool.latest().expect("read").expect("the value exists");
+    let latest = spool
+        .latest()
+        .expect("the read should succeed")
+        .expect("the value should exist");
     assert_eq!(
         (latest.at_ms, latest.stream, latest.seq),
         (3, StreamId(2), 1)
     );
 }
 
-/// A killed process may leave events that are not on the disk yet. They are exported only after they are.
+/// A killed process may leave unflushed events. Opening the spool flushes them, so only durable events are exported.
 #[test]
 fn existing_events_are_durable_before_they_can_be_read() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
-    spool.append(&[event(1, 2)], &[]).expect("appended");
-    let spool = open(&kv, 2).expect("opens");
-    assert_eq!(numbers(&spool, StreamId(1)), [1]);
+    let spool = open(&kv, 1).expect("opening should succeed");
+    spool
+        .append(&[event(1, 2)], &[])
+        .expect("the append should succeed");
+    let spool = open(&kv, 2).expect("opening should succeed");
+    assert_eq!(stored_seqs(&spool, StreamId(1)), [1]);
     assert_eq!(kv.unflushed(), 0);
 }
 
 #[test]
 fn a_document_is_stored_once_while_an_event_refers_to_it() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let document = Document {
         hash: BodyHash([7; 32]),
         body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
@@ -84,14 +103,19 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
         document: Some(document.hash),
         ..event(at_ms, 2)
     };
-    let one = [document.clone()];
+    let documents = [document.clone()];
     spool
-        .append(&[referring(1), event(2, 2), referring(3)], &one)
-        .expect("appended");
-    let once = spool.bytes();
-    assert!(once < 2 * DOCUMENT_BYTES_MAX as u64);
-    spool.append(&[referring(4)], &one).expect("appended");
-    assert!(spool.bytes() < once + 1000, "only the event takes space");
+        .append(&[referring(1), event(2, 2), referring(3)], &documents)
+        .expect("the append should succeed");
+    let size_with_document = spool.bytes();
+    assert!(size_with_document < 2 * DOCUMENT_BYTES_MAX as u64);
+    spool
+        .append(&[referring(4)], &documents)
+        .expect("the append should succeed");
+    assert!(
+        spool.bytes() < size_with_document + 1000,
+        "only the event takes space"
+    );
     spool
         .append(
             &[event(5, 2)],
@@ -100,20 +124,24 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
                 ..document.clone()
             }],
         )
-        .expect("stored");
+        .expect("the append should succeed");
     assert_eq!(
-        spool.document(BodyHash([8; 32])).expect("read"),
+        spool
+            .document(BodyHash([8; 32]))
+            .expect("the document query should succeed"),
         None,
         "no event refers to it"
     );
-    spool.flush().expect("flushed");
+    spool.flush().expect("the flush should succeed");
     let whole = spool
-        .read_whole(StreamId(1), 0, 99, usize::MAX)
-        .expect("read");
+        .read_with_documents(StreamId(1), 0, 99, usize::MAX)
+        .expect("the read should succeed");
     assert_eq!((whole.events.len(), whole.documents.len()), (5, 1));
-    let small = spool.read_whole(StreamId(1), 1, 99, 1000).expect("read");
+    let small = spool
+        .read_with_documents(StreamId(1), 1, 99, 1000)
+        .expect("the read should succeed");
     assert_eq!(small.events.len(), 1, "the next event has a large document");
-    spool.trim(StreamId(1), 3).expect("removed");
+    spool.trim(StreamId(1), 3).expect("trimming should succeed");
     assert_eq!(
         spool.document(document.hash).expect("read"),
         Some(document.clone())
@@ -126,7 +154,7 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
 #[test]
 fn a_document_that_arrives_after_its_first_event_is_stored() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let document = Document {
         hash: BodyHash([7; 32]),
         body: Arc::from("{}"),
@@ -137,24 +165,36 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
     };
     spool
         .append(std::slice::from_ref(&referring), &[])
-        .expect("appended");
-    assert_eq!(spool.document(document.hash).expect("read"), None);
+        .expect("the append should succeed");
+    assert_eq!(
+        spool
+            .document(document.hash)
+            .expect("the document query should succeed"),
+        None
+    );
     spool
         .append(&[referring], std::slice::from_ref(&document))
-        .expect("appended");
+        .expect("the append should succeed");
     assert_eq!(
-        spool.document(document.hash).expect("read"),
+        spool
+            .document(document.hash)
+            .expect("the document query should succeed"),
         Some(document.clone())
     );
-    while spool.expire(9).expect("removed").more {}
-    assert_eq!(spool.document(document.hash).expect("read"), None);
+    while spool.expire(9).expect("expiry should succeed").more {}
+    assert_eq!(
+        spool
+            .document(document.hash)
+            .expect("the document query should succeed"),
+        None
+    );
     assert_eq!(spool.bytes(), 0);
 }
 
 #[test]
 fn a_batch_with_an_oversized_event_is_rejected_completely() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let large = [event(1, 2), event(2, EVENT_BYTES_MAX + 1)];
     assert!(spool.append(&large, &[]).is_err());
     for bytes in [0, DOCUMENT_BYTES_MAX + 1] {
@@ -167,7 +207,7 @@ fn a_batch_with_an_oversized_event_is_rejected_completely() {
     assert_eq!(spool.events(), 0);
     spool
         .append(&[event(1, EVENT_BYTES_MAX)], &[])
-        .expect("appended");
+        .expect("the append should succeed");
     assert_eq!(spool.events(), 1);
 }
 
@@ -175,7 +215,7 @@ fn a_batch_with_an_oversized_event_is_rejected_completely() {
 #[test]
 fn a_batch_of_the_store_is_never_too_large() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let documents: Vec<Document> = (0..12)
         .map(|n| Document {
             hash: BodyHash([n; 32]),
@@ -187,30 +227,34 @@ fn a_batch_of_the_store_is_never_too_large() {
         ..event(1, EVENT_BYTES_MAX)
     };
     let events: Vec<Event> = documents.iter().map(referring).collect();
-    spool.append(&events, &documents).expect("appended");
+    spool
+        .append(&events, &documents)
+        .expect("the append should succeed");
     assert!(kv.unflushed() >= 12, "each event is a batch");
-    while spool.expire(9).expect("removed").more {}
+    while spool.expire(9).expect("expiry should succeed").more {}
     assert_eq!(spool.bytes(), 0);
 }
 
 #[test]
 fn a_page_is_limited_in_bytes_and_has_a_continuation() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let events: Vec<Event> = (0..100).map(|n| event(n, EVENT_BYTES_MAX)).collect();
-    spool.append(&events, &[]).expect("appended");
-    spool.flush().expect("flushed");
+    spool
+        .append(&events, &[])
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
     let mut query = Query {
         agent: events[0].agent,
         since_ms: None,
         until_ms: None,
         kinds: Vec::new(),
         below: None,
-        limit: u16::try_from(PAGE_MAX).expect("fits the type"),
+        limit: u16::try_from(PAGE_MAX).expect("the value should fit"),
     };
     let mut pages = Vec::new();
     loop {
-        let found = spool.query(&query).expect("read");
+        let found = spool.query(&query).expect("the query should succeed");
         pages.push(found.items.len());
         query.below = found.next;
         if found.next.is_none() {
@@ -227,15 +271,24 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
         step_events: 10,
         ..SpoolLimits::default()
     };
-    let spool = Spool::open(Arc::new(kv), NodeId(1), StreamId(1), limits).expect("opens");
+    let spool =
+        Spool::open(Arc::new(kv), NodeId(1), StreamId(1), limits).expect("the spool should open");
     let events: Vec<Event> = (0..100).map(|n| event(n, 1000)).collect();
-    spool.append(&events, &[]).expect("appended");
-    spool.flush().expect("flushed");
-    spool.sent(StreamId(1), 20).expect("cursor is stored");
-    spool.sending(StreamId(1), 30).expect("cursor is stored");
+    spool
+        .append(&events, &[])
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
+    spool
+        .confirm_sent(StreamId(1), 20)
+        .expect("the cursor should be stored");
+    spool
+        .mark_sending(StreamId(1), 30)
+        .expect("the cursor should be stored");
     let cap = spool.bytes();
     assert_eq!(
-        spool.shrink_to(cap, ShrinkPolicy::Oldest).expect("shrinks"),
+        spool
+            .shrink_to(cap, ShrinkPolicy::Oldest)
+            .expect("shrinking should succeed"),
         Default::default()
     );
     let mut dropped = 0;
@@ -243,7 +296,7 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     loop {
         let shrunk = spool
             .shrink_to(cap / 2, ShrinkPolicy::Oldest)
-            .expect("shrinks");
+            .expect("shrinking should succeed");
         assert_eq!(shrunk.collapsed, 0);
         assert!(shrunk.dropped <= 10, "a bounded step");
         dropped += shrunk.dropped;
@@ -254,14 +307,14 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     }
     assert!(steps > 3);
     assert!(spool.bytes() <= cap / 2 - cap / 16);
-    let left = numbers(&spool, StreamId(1));
+    let remaining = stored_seqs(&spool, StreamId(1));
     assert_eq!(
-        left[..10],
+        remaining[..10],
         (21..=30).collect::<Vec<_>>(),
         "these events may be in the sink"
     );
     assert_eq!(
-        left.len() as u64,
+        remaining.len() as u64,
         80 - dropped,
         "twenty events are in the sink"
     );
@@ -270,23 +323,25 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
 #[test]
 fn collapsing_keeps_the_last_event_by_fence_then_time() {
     let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opens");
+    let spool = open(&kv, 1).expect("opening should succeed");
     let event_with = |fence, at_ms| Event {
         fence: Fence(fence),
         ..event(at_ms, 1000)
     };
     let first = [event_with(2, 5), event_with(1, 9), event_with(2, 3)];
-    spool.append(&first, &[]).expect("appended");
-    let spool = open(&kv, 2).expect("opens");
+    spool
+        .append(&first, &[])
+        .expect("the append should succeed");
+    let spool = open(&kv, 2).expect("opening should succeed");
     spool
         .append(&[event_with(2, 5), event_with(1, 99)], &[])
-        .expect("appended");
-    spool.flush().expect("flushed");
+        .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
     let mut collapsed = 0;
     loop {
         let shrunk = spool
             .shrink_to(2000, ShrinkPolicy::Collapse)
-            .expect("shrinks");
+            .expect("shrinking should succeed");
         assert_eq!(shrunk.dropped, 0);
         collapsed += shrunk.collapsed;
         if !shrunk.more {
@@ -295,10 +350,15 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
     }
     assert_eq!(collapsed, 4);
     assert_eq!(
-        numbers(&spool, StreamId(2)),
+        stored_seqs(&spool, StreamId(2)),
         [1],
         "an equal event that was added later wins"
     );
     let kv: &dyn Kv = &kv;
-    assert_eq!(kv.range(b"e", b"f", 9).expect("read").len(), 1);
+    assert_eq!(
+        kv.range(b"e", b"f", 9)
+            .expect("the scan should succeed")
+            .len(),
+        1
+    );
 }

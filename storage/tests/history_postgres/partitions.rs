@@ -1,4 +1,5 @@
-//! Partitions: where events are stored, when partitions are created, and events at the boundary between two days.
+//! Tests the daily partitions of the event table: where events are stored, when partitions are created, and what
+//! happens at midnight.
 
 use ampora_storage::history::query::Query;
 use ampora_storage::postgres::days::{DAY_MS, Day};
@@ -6,36 +7,37 @@ use ampora_storage::postgres::partitions::ensure_ahead;
 use ampora_storage::postgres::read::history;
 use futures_util::future::join_all;
 
-use crate::data::{Store, agent, event, now_ms, source, write};
+use crate::fixtures::{Store, agent, event, now_ms, source, write};
 use crate::postgres::{Server, Version};
 
-/// Sets another time zone and date format for the database. Its default meaning of `IST` is Israel Standard Time.
+/// Sets a non-default time zone and date format. The zone is abbreviated `IST`, which Postgres parses as Israel
+/// Standard Time by default, so timestamps do not survive a round trip through text.
 const OTHER_TIME_ZONE: &str = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = ''Asia/Kolkata''', \
     current_database()); EXECUTE format('ALTER DATABASE %I SET datestyle = ''German''', current_database()); END $$";
 
 #[tokio::test]
 async fn events_are_stored_by_utc_day_in_any_time_zone() {
     for version in Version::ALL {
-        let store = Store::with(Server::shared(version), OTHER_TIME_ZONE).await;
+        let store = Store::with_settings(Server::shared(version), OTHER_TIME_ZONE).await;
         let mut connection = store.connection().await;
         let midnight_ms = Day::of(now_ms()).start_ms();
         let (yesterday, today) = (Day::of(midnight_ms - 1), Day::of(midnight_ms));
         let both = [event(1, midnight_ms - 1, "{}"), event(2, midnight_ms, "{}")];
         write(&mut connection, source(1), &both)
             .await
-            .expect("written");
+            .expect("the write should succeed");
         let sql = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
         let (first, second) = (yesterday.partition(), today.partition());
         assert_eq!(store.sql(sql), format!("1|{first}\n2|{second}"));
         // partitions that are created in advance cover the same days
         let created = ensure_ahead(&mut connection, midnight_ms)
             .await
-            .expect("created");
+            .expect("the partitions should be created");
         assert_eq!(created, 7, "{version:?}");
         assert_eq!(
             ensure_ahead(&mut connection, midnight_ms)
                 .await
-                .expect("partitions exist"),
+                .expect("the partitions should be created"),
             0
         );
     }
@@ -48,8 +50,9 @@ async fn partitions_are_created_once_by_concurrent_nodes() {
         let mut connection = store.connection().await;
         ensure_ahead(&mut connection, now_ms())
             .await
-            .expect("created")
+            .expect("the partitions should be created")
     });
+    // 9 partitions: yesterday, today and the next 7 days
     assert_eq!(join_all(creators).await.into_iter().sum::<usize>(), 9);
     let count =
         "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
@@ -63,8 +66,8 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("created");
-    let distant = [
+        .expect("the partitions should be created");
+    let distant_events = [
         event(1, 0, r#"{"a":1}"#),
         event(2, today.before(31).start_ms(), "{}"),
         event(3, u64::MAX, r#"{"at":"mine"}"#),
@@ -72,9 +75,9 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         event(5, today.before(20).start_ms() + 5, "{}"),
         event(6, today.after(7).start_ms() + 7, "{}"),
     ];
-    write(&mut connection, source(1), &distant)
+    write(&mut connection, source(1), &distant_events)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let query = Query {
         agent: agent(1),
         since_ms: None,
@@ -83,11 +86,13 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         below: None,
         limit: 10,
     };
-    let mut items = history(&mut connection, &query).await.expect("a page");
+    let mut items = history(&mut connection, &query)
+        .await
+        .expect("the query should succeed");
     items.sort_by_key(|item| item.position.seq);
     let at: Vec<u64> = items.iter().map(|item| item.position.at_ms).collect();
     let (first_ms, last_ms) = (today.before(20).start_ms(), today.after(8).start_ms() - 1);
-    // the partition of the fifth event was created for it, and takes the earlier ones as well
+    // a partition was created for the fifth event; it is the oldest, so it also receives the first two events
     assert_eq!(
         at,
         [
@@ -121,14 +126,14 @@ async fn a_table_without_partitions_gets_one_for_today() {
     assert_eq!(
         write(&mut connection, source(1), &old)
             .await
-            .expect("written"),
+            .expect("the write should succeed"),
         1
     );
     let name = "SELECT tableoid::regclass FROM agent_status_history";
     assert_eq!(store.sql(name), Day::of(now_ms()).partition());
 }
 
-/// A table that was detached and kept still has the name of the day's partition.
+/// A partition that an operator detached but did not drop still occupies its name, so it cannot be created again.
 #[tokio::test]
 async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     let store = Store::new(Server::shared(Version::Newest)).await;
@@ -136,7 +141,7 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     let today = Day::of(now_ms());
     ensure_ahead(&mut connection, today.start_ms())
         .await
-        .expect("created");
+        .expect("the partitions should be created");
     let detached = today.before(1).partition();
     store.sql(&format!(
         "ALTER TABLE agent_status_history DETACH PARTITION {detached}"
@@ -145,13 +150,13 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     assert!(created.is_err_and(|error| !error.is_transient()));
     let late = [event(1, today.before(1).start_ms() + 5, "{}")];
     let written = write(&mut connection, source(1), &late).await;
-    assert_eq!(written.expect("written"), 1);
+    assert_eq!(written.expect("the write should succeed"), 1);
     let name = "SELECT tableoid::regclass FROM agent_status_history";
     assert_eq!(store.sql(name), today.partition());
 }
 
 #[tokio::test]
-async fn partitions_of_operators_are_used_and_never_changed() {
+async fn operator_defined_partitions_are_used_and_never_changed() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
@@ -163,7 +168,7 @@ async fn partitions_of_operators_are_used_and_never_changed() {
     assert_eq!(
         ensure_ahead(&mut connection, today.start_ms())
             .await
-            .expect("created"),
+            .expect("the partitions should be created"),
         5
     );
     let events = [
@@ -172,14 +177,14 @@ async fn partitions_of_operators_are_used_and_never_changed() {
     ];
     write(&mut connection, source(1), &events)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let names = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
     assert_eq!(store.sql(names), "1|mine\n2|mine");
     store.sql("CREATE TABLE rest PARTITION OF agent_status_history DEFAULT");
-    let any = [event(3, 7, "{}")];
-    write(&mut connection, source(1), &any)
+    let ancient = [event(3, 7, "{}")];
+    write(&mut connection, source(1), &ancient)
         .await
-        .expect("written");
+        .expect("the write should succeed");
     let body = "SELECT tableoid::regclass, body FROM agent_status_history WHERE seq = 3";
     assert_eq!(store.sql(body), "rest|{}");
 }

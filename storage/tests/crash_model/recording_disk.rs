@@ -12,7 +12,7 @@ enum Event {
     Flush,
 }
 
-/// The disk. Clones share it.
+/// An in-memory store that records its batches and flushes. Clones share the same store.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingDisk {
     initial: CrashKv,
@@ -40,18 +40,18 @@ impl RecordingDisk {
     pub(crate) fn crash(&self, moment: usize, surviving_share: u8) -> CrashKv {
         let events = self.events.lock();
         let past = &events[..moment];
-        let flush = past.iter().rposition(|event| matches!(event, Event::Flush));
-        let flushed = flush.map_or(0, |at| at + 1);
-        let kept = flushed + (moment - flushed) * usize::from(surviving_share) / 255;
+        let last_flush = past.iter().rposition(|event| matches!(event, Event::Flush));
+        let flushed = last_flush.map_or(0, |at| at + 1);
+        let surviving = flushed + (moment - flushed) * usize::from(surviving_share) / 255;
         let crashed = self.initial.after_crash(0);
-        for event in &past[..kept] {
+        for event in &past[..surviving] {
             if let Event::Batch(ops) = event {
                 crashed
                     .batch(ops.clone())
-                    .expect("the batch was valid before");
+                    .expect("the batch should succeed");
             }
         }
-        crashed.flush().expect("a memory store flushes");
+        crashed.flush().expect("the flush should succeed");
         crashed
     }
 }

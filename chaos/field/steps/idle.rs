@@ -1,4 +1,4 @@
-//! Measures how much an idle fleet writes.
+//! Measures how many log entries, network bytes and disk bytes an idle cluster produces.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::wait::{Stopwatch, until};
 /// Duration of a measurement.
 const WINDOW: Duration = Duration::from_secs(40);
 
-/// Log entries per second of an idle fleet: two ticks and a margin.
-const QUIET_ENTRIES: u64 = 4;
+/// Log entries per second of an idle fleet: the leader's two periodic tick entries, plus a margin.
+const IDLE_ENTRIES_MAX: u64 = 4;
 
 struct Counters {
     entries: u64,
@@ -22,13 +22,13 @@ struct Counters {
 
 impl Counters {
     async fn now(testbed: &Testbed) -> anyhow::Result<Self> {
-        let seen = testbed.operator.cluster(1).await.context("an answer")?;
+        let cluster = testbed.operator.cluster(1).await.context("no response")?;
         let mut written = Vec::new();
         for slot in testbed.slots() {
             written.push(testbed.node(slot)?.bytes_written()?);
         }
         Ok(Self {
-            entries: seen.last_log_index,
+            entries: cluster.last_log_index,
             between_nodes: lab::bytes_between_nodes()?,
             written,
         })
@@ -38,24 +38,24 @@ impl Counters {
 /// The disks count as idle once all nodes together write at most this many bytes between two samples.
 ///
 /// Writes continue after the log is idle, because the store writes rows and reorganizes its files later.
-const QUIET_BYTES: u64 = 4_000_000;
+const IDLE_BYTES_MAX: u64 = 4_000_000;
 const SAMPLES: usize = 12;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until everything that the connecting agents caused is written.
-pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_idle(testbed: &Testbed) -> anyhow::Result<()> {
     let mut last = 0;
     until("a quiet log", WAIT_LIMIT, async || {
         let index = testbed.operator.cluster(1).await?.last_log_index;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let then = std::mem::replace(&mut last, index);
-        (index - then <= QUIET_ENTRIES).then_some(())
+        let previous = std::mem::replace(&mut last, index);
+        (index - previous <= IDLE_ENTRIES_MAX).then_some(())
     })
     .await?;
     let mut last = 0;
     for _ in 0..SAMPLES {
         let written: u64 = Counters::now(testbed).await?.written.iter().sum();
-        if written - last <= QUIET_BYTES {
+        if written - last <= IDLE_BYTES_MAX {
             break;
         }
         last = written;
@@ -73,7 +73,7 @@ pub(crate) async fn measure_writes(testbed: &mut Testbed, scenario: &str) -> any
     let kilobytes = |count: u64| format!("{:.0} kB", per_minute(count) / 1000.0);
     let written = after.written.iter().zip(&before.written);
     let written: Vec<String> = written.map(|(now, then)| kilobytes(now - then)).collect();
-    testbed.report.figure(
+    testbed.report.record(
         &format!("per minute with {scenario}: log entries; bytes between nodes, including packet headers; bytes written to each disk"),
         &format!(
             "{:.0}; {}; {}",

@@ -1,14 +1,15 @@
-//! The time between the acceptance of a dispatch and its delivery to the socket, from the histograms of all nodes.
+//! Reads from the nodes' histograms how long a dispatch (an operator's instruction to agents) takes from being accepted
+//! to being written to the agent's socket.
 
 use crate::operator::Operator;
 
 const BUCKET: &str = "ampora_dispatch_envelope_age_seconds_bucket{le=\"";
 
-/// Upper bounds in seconds, with the number of dispatches that did not take longer.
+/// Cumulative buckets: each has an upper bound in seconds and the number of dispatches that took at most that long.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ages(Vec<(f64, f64)>);
+pub(crate) struct LatencyHistogram(Vec<(f64, f64)>);
 
-impl Ages {
+impl LatencyHistogram {
     /// Reads the histograms of these nodes.
     pub(crate) async fn read_from(operator: &Operator, slots: &[u64]) -> Self {
         let mut total = Self::default();
@@ -42,11 +43,11 @@ impl Ages {
     /// Returns the difference to an earlier reading.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let before = |bound: f64| {
-            let same = earlier
+            let bucket = earlier
                 .0
                 .iter()
                 .find(|(bucket_bound, _)| *bucket_bound == bound);
-            same.map_or(0.0, |(_, count)| *count)
+            bucket.map_or(0.0, |(_, count)| *count)
         };
         let counts = self
             .0
@@ -61,16 +62,16 @@ impl Ages {
     }
 
     /// Returns a quantile in milliseconds, interpolated linearly within a bucket.
-    pub(crate) fn quantile_ms(&self, share: f64) -> f64 {
-        let wanted = self.count() * share;
-        let (mut low, mut below) = (0.0, 0.0);
+    pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
+        let rank = self.count() * quantile;
+        let (mut low, mut count_below) = (0.0, 0.0);
         for (bound, count) in &self.0 {
-            if *count >= wanted && *count > below {
-                let part = (wanted - below) / (count - below);
+            if *count >= rank && *count > count_below {
+                let fraction = (rank - count_below) / (count - count_below);
                 let high = if bound.is_finite() { *bound } else { low };
-                return 1000.0 * (low + (high - low) * part);
+                return 1000.0 * (low + (high - low) * fraction);
             }
-            (low, below) = (*bound, *count);
+            (low, count_below) = (*bound, *count);
         }
         f64::NAN
     }
@@ -78,7 +79,7 @@ impl Ages {
 
 #[test]
 fn quantiles_lie_between_the_bounds_of_their_buckets() {
-    let mut ages = Ages::default();
+    let mut ages = LatencyHistogram::default();
     let text = format!("{BUCKET}0.01\"}} 50\n{BUCKET}0.1\"}} 100\n{BUCKET}+Inf\"}} 100\n");
     ages.add(&text);
     assert_eq!(ages.count(), 100.0);

@@ -1,11 +1,12 @@
-//! One node at a time exports the audit log to Postgres. It may pause at any moment without noticing.
+//! Only the node that holds a lease exports the audit log to Postgres. That node may be paused at any moment without
+//! noticing. Each new holder has a higher fence, a number by which writes of earlier holders are rejected.
 
 use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::json;
 
 use super::fleet::Fleet;
-use super::setup::setting;
+use super::setup::postgres_setting;
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
@@ -16,7 +17,7 @@ const CHANGES: usize = 20;
 
 const AGENTS: usize = 30;
 
-const EXPORT: &str = "history-export";
+const EXPORT_LEASE: &str = "history-export";
 
 /// Returns the holder of the lease and its fence.
 fn lease(cluster: &Cluster, slot: u64) -> (u64, u64) {
@@ -24,7 +25,7 @@ fn lease(cluster: &Cluster, slot: u64) -> (u64, u64) {
     let path = "/cluster/leases?consistent=true";
     cluster.until(slot, path, "a node exports the audit log", |leases| {
         let mut leases = leases["items"].as_array()?.iter();
-        let lease = leases.find(|lease| lease["name"] == EXPORT && lease["held"] == true)?;
+        let lease = leases.find(|lease| lease["name"] == EXPORT_LEASE && lease["held"] == true)?;
         found = lease["node_id"].as_u64().zip(lease["fence"].as_u64());
         found.map(drop)
     });
@@ -40,7 +41,7 @@ fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
         // the node may have lost the lease a moment ago
         let leases = cluster.get(other, "/cluster/leases");
         let mut leases = leases["items"].as_array()?.iter();
-        let lease = leases.find(|lease| lease["name"] == EXPORT)?;
+        let lease = leases.find(|lease| lease["name"] == EXPORT_LEASE)?;
         if lease["node_id"] == node && lease["fence"] == fence {
             return Some((node, fence, other));
         }
@@ -50,9 +51,11 @@ fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
 }
 
 /// Returns the number of audit records.
-fn records(cluster: &Cluster, slot: u64) -> u64 {
+fn audit_record_count(cluster: &Cluster, slot: u64) -> u64 {
     let newest = cluster.get(slot, "/audit?limit=1");
-    newest["items"][0]["seq"].as_u64().expect("a number")
+    newest["items"][0]["seq"]
+        .as_u64()
+        .expect("the value should be a number")
 }
 
 #[test]
@@ -63,13 +66,13 @@ fn each_record_is_written_once_while_the_lease_changes() {
         server,
         database: &database,
     };
-    let url = setting(&database.url);
+    let url = postgres_setting(&database.url);
     let cluster = Cluster::three_with(&[&url, "dispatch.ownership_ttl_seconds=4"]);
     let endpoints = [1, 2, 3].map(|slot| cluster.node(slot).opamp_addr);
     let fleet = Fleet::quiet(AGENTS, &endpoints);
     let uids = cluster.agents(1, AGENTS);
     let fence =
-        format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT}'");
+        format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT_LEASE}'");
     cluster.wait_for_export(1);
     for (round, uid) in uids.iter().take(2).enumerate() {
         cluster.write_until(1, &format!("before-{round}"), TIMEOUT);
@@ -77,24 +80,27 @@ fn each_record_is_written_once_while_the_lease_changes() {
         let (status, accepted) = cluster.change(1, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         // Freezing the agent's owner during the restart would leave its outcome unknown.
-        let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
+        let dispatch = format!(
+            "/dispatches/{}",
+            accepted["id"].as_str().expect("the ID should be a string")
+        );
         cluster.until(1, &dispatch, "the restart has succeeded", |view| {
             (view["counts"]["succeeded"] == 1).then_some(())
         });
-        let so_far = records(&cluster, 1);
+        let records_before = audit_record_count(&cluster, 1);
         eventually("the first holder exports everything", 2 * TIMEOUT, || {
-            (tables.exist() && tables.verified_audit_records() >= so_far).then_some(())
+            (tables.exist() && tables.verified_audit_records() >= records_before).then_some(())
         });
-        let (holder, before, other) = freeze_holder(&cluster);
+        let (holder, old_fence, other) = freeze_holder(&cluster);
         for change in 0..CHANGES {
             cluster.write_until(other, &format!("group-{round}-{change}"), TIMEOUT);
         }
-        let by_then = records(&cluster, other);
+        let records_after = audit_record_count(&cluster, other);
         eventually("another node continues the export", 2 * TIMEOUT, || {
-            (tables.verified_audit_records() >= by_then).then_some(())
+            (tables.verified_audit_records() >= records_after).then_some(())
         });
         assert!(
-            tables.number(&fence) > before,
+            tables.number(&fence) > old_fence,
             "the new holder has a newer fence"
         );
         cluster.node(holder).signal(Signal::SIGCONT);
@@ -106,7 +112,7 @@ fn each_record_is_written_once_while_the_lease_changes() {
         (tables.number(envelopes) == 2).then_some(())
     });
     eventually("every record", TIMEOUT, || {
-        (tables.verified_audit_records() == records(&cluster, 1)).then_some(())
+        (tables.verified_audit_records() == audit_record_count(&cluster, 1)).then_some(())
     });
     fleet.leave();
 }

@@ -1,6 +1,6 @@
-//! Checks that apply to every message of the server.
+//! Invariants of everything that the server sends.
 //!
-//! All messages that this suite reads pass through them.
+//! The test clients check every frame and message that they receive against these invariants.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,25 +13,29 @@ const DEFINED_BITS: u64 = 0x7F;
 static MESSAGES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the number of checked messages.
-pub(crate) fn messages() -> u64 {
+pub(crate) fn checked_messages() -> u64 {
     MESSAGES.load(Ordering::Relaxed)
 }
 
 /// Checks a frame: it must be binary or a control frame, without reserved bits.
-pub(crate) fn frame(first: u8, payload: &[u8]) {
+pub(crate) fn check_frame(first_byte: u8, payload: &[u8]) {
     assert!(
-        matches!(first & 0x0F, 0x0 | 0x2 | 0x8 | 0x9 | 0xA),
-        "servers send binary messages only: {first:#x}"
+        matches!(first_byte & 0x0F, 0x0 | 0x2 | 0x8 | 0x9 | 0xA),
+        "servers send binary messages only: {first_byte:#x}"
     );
-    assert_eq!(first & 0x70, 0, "nothing was negotiated that uses RSV bits");
+    assert_eq!(
+        first_byte & 0x70,
+        0,
+        "nothing was negotiated that uses RSV bits"
+    );
     assert!(
-        first & 0x08 == 0 || payload.len() <= 125,
+        first_byte & 0x08 == 0 || payload.len() <= 125,
         "control frames are short"
     );
 }
 
-/// Checks a message.
-pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
+/// Checks a message. `body` contains the bytes from which it was decoded.
+pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
     MESSAGES.fetch_add(1, Ordering::Relaxed);
     assert_eq!(
         message.encoded_len(),
@@ -50,10 +54,7 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
             }),
             "an error has no other parts: {message:?}"
         );
-        assert!(
-            !error.error_message.is_empty(),
-            "an error says what is wrong"
-        );
+        assert!(!error.error_message.is_empty(), "an error has a message");
         let unavailable = error.r#type() == ServerErrorResponseType::Unavailable;
         assert!(
             unavailable || error.details.is_none(),
@@ -73,7 +74,7 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
         let uid = &identification.new_instance_uid;
         assert!(
             uid.len() == 16 && uid.iter().any(|byte| *byte != 0),
-            "a usable uid"
+            "a new UID has 16 bytes and is not zero"
         );
     }
     if let Some(offer) = &message.remote_config {

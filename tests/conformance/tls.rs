@@ -1,4 +1,4 @@
-//! A server with TLS for agents, and clients with any list of ALPN protocols that send raw bytes over TLS.
+//! Starts a server whose agent listener uses TLS, and sends raw bytes to it with a chosen list of ALPN protocols.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -19,7 +19,7 @@ use crate::messages;
 use crate::server::Server;
 use crate::ws::UPGRADE;
 
-/// Returns a poll over HTTP/1.1.
+/// Returns the bytes of an HTTP/1.1 request that posts `body` to the OpAMP endpoint.
 pub(crate) fn poll(body: &[u8]) -> Vec<u8> {
     let length = body.len().to_string();
     let mut bytes = head(
@@ -45,24 +45,24 @@ fn frame(message: &[u8]) -> Vec<u8> {
     [&[0x82, 0x80 | length, 0, 0, 0, 0, 0][..], message].concat()
 }
 
-fn after_head(response: &[u8]) -> &[u8] {
+fn strip_http_head(response: &[u8]) -> &[u8] {
     let end = response.windows(4).position(|end| end == b"\r\n\r\n");
     &response[end.expect("a complete HTTP head") + 4..]
 }
 
 /// A server with TLS for agents, and its certificate.
-pub(crate) struct Secure {
+pub(crate) struct TlsServer {
     pub(crate) server: Server,
     certificate: CertificateDer<'static>,
     _files: TempDir,
 }
 
-impl Secure {
-    pub(crate) fn start() -> Secure {
-        let files = TempDir::new().expect("a directory");
+impl TlsServer {
+    pub(crate) fn start() -> TlsServer {
+        let files = TempDir::new().expect("a temporary directory should be created");
         let names = ["localhost".to_owned()];
         let CertifiedKey { cert, signing_key } =
-            generate_simple_self_signed(names).expect("a certificate");
+            generate_simple_self_signed(names).expect("the certificate should be valid");
         let write = |key: &str, pem: String| {
             let path = files.path().join(key);
             fs::write(&path, pem).expect("the PEM file is written");
@@ -72,7 +72,7 @@ impl Secure {
             write("cert_file", cert.pem()),
             write("key_file", signing_key.serialize_pem()),
         ];
-        Secure {
+        TlsServer {
             server: Server::start(&settings.each_ref().map(String::as_str)),
             certificate: cert.der().clone(),
             _files: files,
@@ -92,7 +92,7 @@ impl Secure {
             })
         });
         assert!(response.starts_with(b"HTTP/1.1 101 "), "{response:?}");
-        let frame = after_head(&response);
+        let frame = strip_http_head(&response);
         assert_eq!(frame[0], 0x82, "one binary frame");
         assert!(messages::error(&read_body(&frame[3..])).is_none());
         negotiated
@@ -100,7 +100,8 @@ impl Secure {
 
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
-        let certificate = reqwest::Certificate::from_der(&self.certificate).expect("a certificate");
+        let certificate = reqwest::Certificate::from_der(&self.certificate)
+            .expect("the certificate should be valid");
         let url = format!("https://localhost:{}/v1/opamp", self.server.opamp.port());
         let polling = async {
             let client = reqwest::Client::builder()
@@ -108,9 +109,13 @@ impl Secure {
                 .timeout(WAIT_TIMEOUT)
                 .tls_certs_only([certificate])
                 .build()
-                .expect("a client");
+                .expect("the client should build");
             let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
-            let response = request.body(body.to_vec()).send().await.expect("an answer");
+            let response = request
+                .body(body.to_vec())
+                .send()
+                .await
+                .expect("the server should respond");
             assert_eq!(response.version(), reqwest::Version::HTTP_2);
             assert_eq!(response.status(), 200);
             response.bytes().await.expect("a body")
@@ -118,21 +123,21 @@ impl Secure {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        read_body(&runtime.expect("a runtime").block_on(polling))
+        read_body(&runtime.expect("the runtime should start").block_on(polling))
     }
 
-    /// Sends bytes over TLS and reads until `is_enough` returns true. Returns the response with the negotiated
-    /// protocol.
+    /// Sends bytes over TLS and reads until `is_complete` returns true. Returns the negotiated protocol and the
+    /// response.
     pub(crate) fn send_body(
         &self,
         protocols: &[&str],
         bytes: &[u8],
-        is_enough: impl Fn(&[u8]) -> bool,
+        is_complete: impl Fn(&[u8]) -> bool,
     ) -> (Option<String>, Vec<u8>) {
         let mut stream = self.connect(self.server.opamp, protocols);
-        stream.write_all(bytes).expect("bytes written");
+        stream.write_all(bytes).expect("the write should succeed");
         let mut response = Vec::new();
-        while !is_enough(&response) {
+        while !is_complete(&response) {
             let mut part = [0; 4096];
             match stream.read(&mut part) {
                 Ok(0) => break,
@@ -167,7 +172,7 @@ impl Secure {
             .collect();
         let name = ServerName::try_from("localhost").expect("a valid server name");
         let session = ClientConnection::new(Arc::new(settings), name).expect("a TLS client");
-        let tcp = TcpStream::connect(endpoint).expect("a connection");
+        let tcp = TcpStream::connect(endpoint).expect("connecting should succeed");
         tcp.set_read_timeout(Some(WAIT_TIMEOUT))
             .expect("a valid timeout");
         StreamOwned::new(session, tcp)

@@ -1,16 +1,17 @@
-//! Compares `agent_latest` with a fold over all events, for any order in which nodes write.
+//! Tests that the table `agent_latest` holds the newest event of each agent and kind, regardless of the order in which
+//! nodes write.
 
 use std::collections::BTreeMap;
 
 use ampora_raft::ids::{Fence, InstanceUid};
-use ampora_storage::history::event::{EventKind, Spooled};
+use ampora_storage::history::event::{EventKind, SpooledEvent};
 use ampora_storage::history::export::Batch;
 use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::latest::write_latest;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::data::{LINEAGE, Store, agent, batch, event, hash, now_ms, source};
+use crate::fixtures::{LINEAGE, Store, agent, batch, event, hash, now_ms, source};
 use crate::postgres::{Server, Version};
 
 /// Returns a strategy for events with few different agents, kinds, fences and times, so that ties are common.
@@ -18,8 +19,8 @@ fn generated() -> impl Strategy<Value = (u128, usize, u64, u64)> {
     (0..3_u128, 0..7_usize, 1..4_u64, 0..4_u64)
 }
 
-/// Two streams, the cluster number of each, and the order in which their events are written: `true` takes the next
-/// one from the first stream.
+/// A test case: two streams of events, the cluster number of each stream, and the order of writes. Each write is a flag
+/// (`true` selects the first stream) and a number of events.
 type Case = (
     [Vec<(u128, usize, u64, u64)>; 2],
     [u64; 2],
@@ -34,48 +35,51 @@ fn case() -> impl Strategy<Value = Case> {
     ([stream(), stream()], lineages, order)
 }
 
-fn spooled(generated: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<Spooled> {
+fn spooled(generated: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<SpooledEvent> {
     let events = (1..).zip(generated).map(|(seq, (index, kind, fence, at))| {
         let mut item = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
         item.event.agent = agent(*index);
         item.event.kind = EventKind::ALL[*kind];
         item.event.fence = Fence(*fence);
         if item.event.kind == EventKind::EffectiveConfig {
-            item.event.document = Some(hash(u8::try_from(seq).expect("fits into u8")));
+            item.event.document = Some(hash(
+                u8::try_from(seq).expect("the value should fit into u8"),
+            ));
         }
         item
     });
     events.collect()
 }
 
+/// The sort key of an event: cluster number, fence, time, sequence number and stream. The highest is the newest.
 type EventRank = (u64, u64, u64, u64, u128);
 
 /// Returns the rank of the newest event of each agent and kind.
-fn fold(
-    streams: &[Vec<Spooled>; 2],
+fn newest_ranks(
+    streams: &[Vec<SpooledEvent>; 2],
     lineages: [u64; 2],
 ) -> BTreeMap<InstanceUid, BTreeMap<&'static str, EventRank>> {
-    let mut all = BTreeMap::<InstanceUid, BTreeMap<_, EventRank>>::new();
+    let mut ranks = BTreeMap::<InstanceUid, BTreeMap<_, EventRank>>::new();
     for ((number, stream), lineage) in (1_u128..).zip(streams).zip(lineages) {
         for item in stream {
             let event = &item.event;
             let order = (lineage, event.fence.0, event.at_ms, item.seq, number);
-            let newest = all.entry(event.agent).or_default();
+            let newest = ranks.entry(event.agent).or_default();
             let newest = newest.entry(event.kind.as_str()).or_insert(order);
             *newest = order.max(*newest);
         }
     }
-    all
+    ranks
 }
 
 /// Returns the expected table in the output format of psql.
-fn expected(streams: &[Vec<Spooled>; 2], lineages: [u64; 2]) -> String {
+fn expected(streams: &[Vec<SpooledEvent>; 2], lineages: [u64; 2]) -> String {
     let mut lines = Vec::new();
-    for (agent, kinds) in fold(streams, lineages) {
-        let (head, _) = kinds
+    for (agent, kinds) in newest_ranks(streams, lineages) {
+        let (newest_kind, _) = kinds
             .iter()
             .max_by_key(|(_, order)| **order)
-            .expect("not empty");
+            .expect("the list should not be empty");
         let document = kinds
             .get("effective_config")
             .map(|order| format!("{:02x}", order.3));
@@ -83,23 +87,28 @@ fn expected(streams: &[Vec<Spooled>; 2], lineages: [u64; 2]) -> String {
         for (kind, (lineage, fence, at_ms, seq, stream)) in &kinds {
             let order = format!("[{lineage}, {fence}, {at_ms}, {seq}, \"{stream:032x}\"]");
             lines.push(format!(
-                "{agent}|{head}|{document}|{kind}|{order}|{{\"n\": {seq}}}"
+                "{agent}|{newest_kind}|{document}|{kind}|{order}|{{\"n\": {seq}}}"
             ));
         }
     }
     lines.join("\n")
 }
 
-const ROWS: &str = "SELECT instance_uid, kind, encode(document, 'hex'), key, value -> 'order', value -> 'body' \
+const SELECT_LATEST: &str = "SELECT instance_uid, kind, encode(document, 'hex'), key, value -> 'order', value -> 'body' \
                     FROM agent_latest, jsonb_each(state) ORDER BY instance_uid, key COLLATE \"C\"";
 
-async fn write(connection: &mut PooledConnection, number: usize, lineage: u64, events: &[Spooled]) {
+async fn write(
+    connection: &mut PooledConnection,
+    number: usize,
+    lineage: u64,
+    events: &[SpooledEvent],
+) {
     let stream = source(number as u128 + 1);
     // write twice, as after a lost response
     for _ in 0..2 {
         let batch = batch(stream, events);
         let written = write_latest(connection, &batch, lineage).await;
-        assert_eq!(written.expect("written"), batch.upto);
+        assert_eq!(written.expect("the write should succeed"), batch.upto);
     }
 }
 
@@ -108,25 +117,25 @@ async fn check(store: &Store, (generated, lineages, order): Case) {
     let base_ms = now_ms();
     let streams = generated.map(|generated| spooled(&generated, base_ms));
     let mut connection = store.connection().await;
-    let mut rest = [&streams[0][..], &streams[1][..]];
-    let ends = [(true, 30), (false, 30)];
-    for (is_first, count) in order.into_iter().chain(ends) {
+    let mut unwritten = [&streams[0][..], &streams[1][..]];
+    let final_writes = [(true, 30), (false, 30)];
+    for (is_first, count) in order.into_iter().chain(final_writes) {
         let number = usize::from(!is_first);
-        let (now, later) = rest[number].split_at(count.min(rest[number].len()));
-        rest[number] = later;
-        if !now.is_empty() {
-            write(&mut connection, number, lineages[number], now).await;
+        let (chunk, later) = unwritten[number].split_at(count.min(unwritten[number].len()));
+        unwritten[number] = later;
+        if !chunk.is_empty() {
+            write(&mut connection, number, lineages[number], chunk).await;
         }
     }
-    assert_eq!(store.sql(ROWS), expected(&streams, lineages));
+    assert_eq!(store.sql(SELECT_LATEST), expected(&streams, lineages));
 }
 
 #[test]
 fn the_newest_event_wins_in_any_order_of_writes() {
-    // psql blocks this thread, so the connections need one of their own
+    // psql blocks this thread, so the connections need a worker thread
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build();
-    let runtime = runtime.expect("a runtime");
+    let runtime = runtime.expect("the runtime should start");
     for version in [Version::Oldest, Version::Newest] {
         let store = runtime.block_on(Store::new(Server::shared(version)));
         let config = Config {
@@ -139,7 +148,7 @@ fn the_newest_event_wins_in_any_order_of_writes() {
             runtime.block_on(check(&store, case));
             Ok(())
         });
-        tested.expect("the table matches the fold");
+        tested.expect("the table should hold the newest events");
     }
 }
 
@@ -162,7 +171,7 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
                     .collect();
                 let written =
                     write_latest(&mut connection, &batch(source(number), &events), LINEAGE).await;
-                written.expect("no deadlock");
+                written.expect("the write should not deadlock");
             }
         }
     };
@@ -174,7 +183,7 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
 }
 
 #[tokio::test]
-async fn columns_contain_the_most_requested_values() {
+async fn name_time_node_and_kind_have_their_own_columns() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let at_ms = 1_764_201_599_999;
@@ -189,7 +198,7 @@ async fn columns_contain_the_most_requested_values() {
     assert_eq!(
         write_latest(&mut connection, &batch, LINEAGE)
             .await
-            .expect("written"),
+            .expect("the latest state should be written"),
         5
     );
     let row = store.sql(
