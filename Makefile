@@ -3,7 +3,7 @@
 .PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-# .ci/setup links a newer Go here if that of the system is too old.
+# .ci/setup links a newer Go here if the system's Go is too old.
 export PATH := $(abspath $(TARGET))/tools/bin:$(PATH)
 NPM := npm --prefix src/dashboard/web
 DENY_VERSION := 0.20.2
@@ -11,9 +11,9 @@ DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
-# Tests with real clients mostly wait, so more of them run at once than there are cores. The others keep a core busy.
+# Tests with real clients mostly wait, so more of them run at once than there are cores. Other tests keep a core busy.
 INTEROP := interop:: --test-threads 6
-# System tests that `nightly` runs and `test` leaves out. docs/testing.md says what only they catch.
+# System tests that `nightly` runs and `test` leaves out. docs/testing.md lists the bugs that only these tests catch.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis:: interop::all_at_once:: \
 	::reconnects_after_a_shutdown_of_the_server and_started_over_http is_not_offered_again_over_http \
 	a_supervisor_connects_by_https history::outages::frozen history::outages::locked
@@ -37,7 +37,7 @@ tidy:
 policy: $(DENY)
 	$(DENY) check --hide-inclusion-graph bans licenses sources
 
-# Known vulnerabilities of dependencies. The last line says whether they were checked.
+# Checks dependencies for known vulnerabilities. The last line of the output says whether the check could run.
 advisories: $(DENY)
 	.ci/advisories $(DENY)
 
@@ -86,7 +86,7 @@ test-dashboard: web-tools
 	$(NPM) run check
 	$(NPM) test
 
-# The pictures of README.md, taken from `ampora demo`.
+# Takes the screenshots for README.md from `ampora demo`.
 screenshots: web-tools
 	cargo build --locked
 	$(NPM) run screenshots -- $(CURDIR)/docs/images overview agent-dark
@@ -102,7 +102,8 @@ fuzz: $(FUZZER)
 $(FUZZER):
 	CARGO_PROFILE_DEV_DEBUG=0 cargo install --debug --target-dir $(TARGET)/tools/build cargo-fuzz --version $(FUZZ_VERSION) --locked --root $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)
 
-# Simulates SEEDS clusters, starting at seed FIRST, and every mutant. With SEED, simulates one cluster and prints its trace.
+# Simulates SEEDS clusters, starting at seed FIRST, and every mutant (a deliberate bug that the checks must detect).
+# With SEED, simulates one cluster and prints its trace.
 SEEDS ?= 200
 FIRST ?= 1
 SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
@@ -119,7 +120,7 @@ else
 	$(SIMULATOR) sweep --seeds $(SEEDS) --first $(FIRST) --mutants
 endif
 
-# For every change: ten seeds, every mutant, and two seeds that must give the same trace twice.
+# Runs for every change. Simulates ten seeds and every mutant, and checks that two seeds each give the same trace twice.
 CI_SEEDS ?= 10
 chaos-ci: simulator
 	$(SIMULATOR) same 1 2
@@ -139,8 +140,8 @@ collector-files:
 	AMPORA_COLLECTOR_FILES="$(or $(COLLECTOR_FILES),$(error set COLLECTOR_FILES to a folder))" \
 		cargo test --workspace --locked --test system -- interop::collector_files::errors --nocapture
 
-# Real nodes in network namespaces, ten thousand agents, and a network that is cut: some minutes, as root, on Linux with
-# iproute2 and nftables. Ends with a table; docs/capacity.md keeps one.
+# Runs real nodes in network namespaces with ten thousand agents, and partitions the network. Takes a few minutes and
+# needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/capacity.md.
 # FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/regions.md keeps their results.
 field:
 	cargo build --locked --release -p ampora -p ampora-chaos --bin ampora --bin field
@@ -172,14 +173,14 @@ dist: setup-dist
 	AMPORA_DASHBOARD=require cargo build --locked --profile dist
 	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
 
-# The chart, the alerts, the packages and the set-up of a bare machine: some minutes, as root, on Debian.
+# Tests the Helm chart, the alerts, the packages and the setup of a bare machine. Takes a few minutes and needs root on Debian.
 test-deploy: setup-deploy
 	tests/deploy/helm/build.sh
 	cargo test --workspace --locked --test system -- deploy:: --test-threads 1
 	tests/deploy/packages.sh $(TARGET)/debug/ampora
 	tests/deploy/setup.sh
 
-# Scheduled backups to a real S3 server. Needs rclone 1.65 or later.
+# Tests scheduled backups to a real S3 server. Needs rclone 1.65 or later.
 test-s3:
 	cargo build --locked
 	tests/operations/s3.sh $(TARGET)/debug/ampora

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Counts the instructions of the hot path with callgrind and compares them with benches/hotpath.txt. Unlike time, the
-# number does not depend on the load of the machine. `count.sh accept` writes the new numbers to the file instead.
+# count does not depend on the load of the machine. `count.sh accept` writes the new numbers to the file instead.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.."
 here=deploy/package
 version="$("$binary" --version | cut -d ' ' -f 2)"
 name="ampora-$version-linux-$(uname -m)"
-# In Debian's order, a tilde puts a pre-release before its release.
+# In Debian's version ordering, a tilde sorts a pre-release before its release.
 deb_version="${version/-/\~}-${DEB_REVISION:-1}"
 architecture="$(dpkg --print-architecture)"
 deb="ampora_${deb_version}_$architecture.deb"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the dependencies of the dashboard's tests: the npm packages, and Chromium of the distribution.
+# Installs the dependencies of the dashboard's tests: the npm packages, and the distribution's Chromium.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
