@@ -219,8 +219,8 @@ pub(crate) async fn compare(
         "events_alone_per_second": events,
         "copy_per_second": copy,
         "single_per_second": single,
-        "export_of_copy": export / copy,
-        "export_of_single": export / single,
+        "export_to_copy_ratio": export / copy,
+        "export_to_single_insert_ratio": export / single,
     }))
 }
 

@@ -49,7 +49,7 @@ async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> Stri
     .await
 }
 
-async fn check_round_trip(stock: CollectorVersion) {
+async fn check_round_trip(collector_version: CollectorVersion) {
     let testbed = Testbed::new(&[]).await;
     let assign = async |name: &str, marker: &str| {
         let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": name}, "variables": {"marker": marker}});
@@ -58,7 +58,7 @@ async fn check_round_trip(stock: CollectorVersion) {
     testbed.rest().create_version("original", ORIGINAL).await;
     assign("original", "oslo").await.expect_status(201);
     let settings = Settings {
-        stock,
+        collector_version,
         // The test waits for reports, so the speed of the collector must not matter.
         apply_timeout: "10m",
         agent: &["env: {TELEMETRY_RESOURCE_API_KEY: swordfish-0815}"],

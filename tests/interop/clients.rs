@@ -92,7 +92,7 @@ pub(crate) struct Supervisor {
 /// The settings in which supervisors of different tests differ.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    pub(crate) stock: CollectorVersion,
+    pub(crate) collector_version: CollectorVersion,
     /// The indented content of the section `server`.
     pub(crate) server: String,
     /// Time within which a collector must be healthy after a change.
@@ -108,7 +108,7 @@ impl Settings {
             Transport::Http => "http",
         };
         Self {
-            stock: CollectorVersion::Newest,
+            collector_version: CollectorVersion::Newest,
             server: format!("endpoint: {scheme}://{opamp}/v1/opamp"),
             apply_timeout: APPLY_TIMEOUT,
             agent: &[],
@@ -142,12 +142,12 @@ impl Supervisor {
     /// Starts a supervisor with these settings.
     pub(crate) fn with(dir: &Path, settings: &Settings) -> Self {
         let Settings {
-            stock,
+            collector_version,
             server,
             apply_timeout,
             agent,
         } = settings;
-        let collector = stock.build("collector").join("otelcol-quiet");
+        let collector = collector_version.build("collector").join("otelcol-quiet");
         let agent: String = agent.iter().map(|line| format!("  {line}\n")).collect();
         let text = format!(
             "server:
@@ -166,20 +166,22 @@ capabilities:
 storage: {{directory: ./supervisor-store}}
 telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 ",
-            capabilities = stock.capabilities(),
+            capabilities = collector_version.capabilities(),
             collector = collector.display()
         );
-        Self::run(dir, *stock, &text)
+        Self::run(dir, *collector_version, &text)
     }
 
     /// Starts a supervisor with a complete settings file.
-    pub(crate) fn run(dir: &Path, stock: CollectorVersion, settings: &str) -> Self {
+    pub(crate) fn run(dir: &Path, collector_version: CollectorVersion, settings: &str) -> Self {
         fs::write(dir.join("supervisor.yaml"), settings).unwrap();
-        Self::launch(dir, stock)
+        Self::launch(dir, collector_version)
     }
 
-    fn launch(dir: &Path, stock: CollectorVersion) -> Self {
-        let program = stock.build("supervisor").join("opampsupervisor");
+    fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
+        let program = collector_version
+            .build("supervisor")
+            .join("opampsupervisor");
         let arguments = ["--config", "supervisor.yaml"];
         Self {
             process: Process::start("supervisor", &program, &arguments, dir),

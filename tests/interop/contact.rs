@@ -13,10 +13,18 @@ use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 const ATTEMPTS_MAX: usize = 4;
 
 /// Checks the description that every agent reports in its first messages.
-pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: CollectorVersion) {
+pub(crate) fn assert_described(
+    agent: &Value,
+    transport: Transport,
+    collector_version: CollectorVersion,
+) {
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
-    assert_eq!(agent["agent_version"], stock.version(), "{agent:#}");
+    assert_eq!(
+        agent["agent_version"],
+        collector_version.version(),
+        "{agent:#}"
+    );
     let labels = &agent["labels"];
     assert_eq!(labels["service.name"], "otelcol", "{agent:#}");
     assert_eq!(labels["os.type"], "linux", "{agent:#}");

@@ -13,10 +13,10 @@ use super::wait::{POLL_TIMEOUT, TIMEOUT};
 async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
-    settings.stock = CollectorVersion::V0149;
+    settings.collector_version = CollectorVersion::V0149;
     let supervisor = Supervisor::with(&testbed.client_dir("agent"), &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
-    assert_described(&agent, Transport::WebSocket, settings.stock);
+    assert_described(&agent, Transport::WebSocket, settings.collector_version);
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_components(&testbed, uid).await;
 
