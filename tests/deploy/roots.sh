@@ -39,10 +39,14 @@ mount_toolchain() {
 	mount --mkdir --bind -o ro "$toolchain" "$root/tmp/.rustup/toolchains/${toolchain##*/}"
 }
 
-# inside COMMAND…: runs a command in the root, without the environment of this machine
+# inside COMMAND…: runs a command in the root, without the environment of this machine. Unlike chroot, pivot_root also
+# holds for programs that enter a mount namespace.
 inside() {
-	unshare --mount --pid --fork --root="$root" --mount-proc \
-		env -i PATH=/usr/sbin:/usr/bin HOME=/tmp DEBIAN_FRONTEND=noninteractive SSL_CERT_FILE=/etc/host-ca.crt "$@"
+	# shellcheck disable=SC2016
+	local enter='mount --rbind "$0" "$0" && cd "$0" && mount -t proc proc proc && pivot_root . mnt &&
+		/usr/bin/umount --lazy /mnt && exec "$@"'
+	unshare --mount --pid --fork sh -c "$enter" "$root" \
+		/usr/bin/env -i -C / PATH=/usr/sbin:/usr/bin HOME=/tmp DEBIAN_FRONTEND=noninteractive SSL_CERT_FILE=/etc/host-ca.crt "$@"
 }
 
 fails() { ! "$@"; }

@@ -41,7 +41,7 @@ pub(crate) async fn run_all(testbed: &mut Testbed) -> anyhow::Result<()> {
     let began = Stopwatch::now();
     let codes = testbed.shut_down().await?;
     testbed.report.require(
-        "SIGTERM to all nodes at once, with all agents connected: time until the last one has ended",
+        "SIGTERM to all nodes at once, after the agents have left: time until the last one has ended",
         &format!("{}, exit codes {codes:?}", seconds(began.elapsed())),
         "0",
         codes.iter().all(|code| *code == 0),
