@@ -1,7 +1,7 @@
 //! Measures how many heartbeats one core can answer, from decoding to encoding, without socket I/O.
 //!
-//! The budget is 1 µs per heartbeat. 100 000 agents send 3 333 heartbeats per second, whose cost is then negligible
-//! compared with that of the sockets.
+//! The budget is 1 µs per heartbeat. 100 000 agents send 3 333 heartbeats per second. Within this budget, answering
+//! them costs far less than the socket I/O.
 
 use ampora_hotpath::session::Heartbeats;
 use criterion::{BatchSize, Criterion, Throughput};

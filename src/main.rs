@@ -1,5 +1,5 @@
 //! The `ampora` binary: passes arguments, environment, host name and terminal properties to the
-//! command line. No other module reads the environment.
+//! `cli` module. No other module reads the environment.
 
 use std::{
     collections::BTreeMap,
@@ -41,7 +41,7 @@ fn parse_args() -> Cli {
 
 fn process_context() -> ProcessContext {
     // Variables whose name is not UTF-8 are skipped, because Ampora reads no such variable. Values are converted
-    // lossily, so that a variable is not mistaken for unset.
+    // lossily, so that a variable with a non-UTF-8 value does not appear to be unset.
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
         .map(|(name, value)| (name, value.to_string_lossy().into_owned()))

@@ -1,6 +1,6 @@
 //! Task groups with cancellation. All tasks are spawned through this module.
 //!
-//! A task that ignores cancellation delays a graceful shutdown until its deadline, so every task must select on
+//! A task that ignores cancellation makes a graceful shutdown wait until it times out, so every task must select on
 //! [`Tasks::stopping`] or have its own time limit.
 
 use std::io;
@@ -95,7 +95,7 @@ impl Tasks {
     }
 
     /// Waits up to `time_limit` for the tasks of this group to end, and returns whether they did. Call
-    /// [`Tasks::stop`] first, because new tasks can still be spawned.
+    /// [`Tasks::stop`] first: this method neither cancels tasks nor prevents new ones from being spawned.
     pub async fn finished(&self, time_limit: Duration) -> bool {
         self.tracker.close();
         tokio::time::timeout(time_limit, self.tracker.wait())

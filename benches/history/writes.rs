@@ -22,7 +22,7 @@ use crate::{Arguments, generator, now_ms, start};
 
 /// Number of events in a batch, as in the export.
 const BATCH: u64 = 10_000;
-/// Number of batches between two writes of the latest states, as in the export.
+/// Number of batches after which each agent's latest state is updated, as in the export.
 const BATCHES_PER_ROUND: u64 = 8;
 
 /// Number of single inserts in a round.
@@ -56,7 +56,7 @@ fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<SpooledEvent>> {
     Ok((1..=BATCH * BATCHES_PER_ROUND).map(event).collect())
 }
 
-/// Returns the last event of each agent and kind, like the export.
+/// Returns the newest event for each pair of agent and kind, as the export does.
 fn newest(events: &[SpooledEvent]) -> Vec<SpooledEvent> {
     let mut newest = BTreeMap::<(InstanceUid, EventKind), &SpooledEvent>::new();
     for spooled in events {
@@ -67,7 +67,8 @@ fn newest(events: &[SpooledEvent]) -> Vec<SpooledEvent> {
     newest
 }
 
-/// Writes events as the export does. Returns the time for the events alone, and the time including the latest states.
+/// Writes events as the export does. Returns the time taken to write the events, and the total time, which includes
+/// updating each agent's latest state.
 async fn export(
     connection: &mut PooledConnection,
     stream: Stream,
@@ -249,7 +250,7 @@ pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Resu
     Ok(json!({"seconds": started.elapsed().as_secs()}))
 }
 
-/// Writes the latest states for events that were not written by the export.
+/// Computes each agent's latest state from the stored events. `fill` needs this because it bypasses the export.
 const WRITE_LATEST_SQL: &str = "\
 INSERT INTO agent_latest (instance_uid, at, node_id, kind, state)
 SELECT instance_uid, max(at), 1, 'health', jsonb_object_agg(kind, state) FROM (

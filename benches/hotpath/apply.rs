@@ -12,8 +12,8 @@ use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
 
 /// Number of agents in the fleet.
 const AGENTS: u64 = 4_000;
-/// Distance between agents that report one after the other, so that they are not in the same leaf of the tree that
-/// stores the agents.
+/// Step between the agent numbers of consecutive reports. It makes them change different leaves of the tree that stores
+/// the agents.
 const STRIDE: u64 = 1_237;
 
 /// A fleet and the entries that will be applied to it.

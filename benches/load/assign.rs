@@ -1,5 +1,4 @@
-//! Measures the time from assigning a configuration to many connected agents at once until the last one has received
-//! it.
+//! Assigns a configuration to many connected agents at once, and measures the time until the last agent receives it.
 //!
 //! Also reports the time until all agents are registered, and the server's memory before and after they connect.
 
@@ -31,7 +30,7 @@ pub(crate) struct Assign {
     bytes: usize,
 }
 
-/// Time limit until all agents have the configuration.
+/// Time limit for each wait: for all agents to register, to receive the configuration, and to confirm it.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;

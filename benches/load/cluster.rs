@@ -19,7 +19,7 @@ use super::process::Server;
 /// `opamp.accept_rate_per_second` of every node: the default.
 pub(crate) const ACCEPT_RATE: u32 = 2_000;
 
-/// Time limit for a condition.
+/// Maximum time to wait for a condition.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// The running nodes, by the slot that determines their address.
@@ -33,7 +33,7 @@ pub(crate) fn host(slot: u8) -> String {
     format!("127.0.77.{}", slot + 1)
 }
 
-/// Starts idle agents. They are spread evenly over the slots, also after a node stops.
+/// Starts idle agents. They are spread evenly over the slots, and stay balanced when a node stops.
 pub(crate) async fn start_agents(
     agents: usize,
     slots: Range<u8>,
@@ -184,7 +184,7 @@ impl Cluster {
     }
 }
 
-/// Returns the request for a version with one YAML file.
+/// Returns the request body that creates a configuration version with one YAML file.
 pub(crate) fn version(text: &str) -> Value {
     json!({"files": [{"name": "", "content_type": "text/yaml", "body": text}]})
 }

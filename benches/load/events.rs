@@ -94,7 +94,7 @@ impl EventLoad {
             .map(|(uid, at)| received.get(*uid)?.checked_sub(*at));
         let mut delays: Vec<u64> = delays
             .collect::<Option<_>>()
-            .context("an agent changed by itself")?;
+            .context("an event is missing or arrived before its label change was sent")?;
         delays.sort_unstable();
         let delay_ms = |percent: usize| {
             delays
@@ -170,7 +170,7 @@ impl EventLoad {
     }
 }
 
-/// Reads events of `count` agents. Returns the time at which the first event of each arrived.
+/// Reads the stream until it has seen events for `count` agents. Returns the arrival time of each agent's first event.
 async fn read_arrival_times(
     mut stream: Response,
     count: usize,

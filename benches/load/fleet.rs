@@ -257,7 +257,7 @@ impl Fill {
     }
 }
 
-/// Returns the memory that a fleet with this number of agents takes.
+/// Returns the memory usage, in bytes, of a fleet with this number of agents.
 fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     let before = process::resident_bytes(std::process::id())?;
     let mut interner = StringInterner::default();
@@ -273,7 +273,7 @@ fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     Ok(after.saturating_sub(before))
 }
 
-/// Writes agents into a data directory. Returns the memory that a fleet of this size takes.
+/// Writes agents into a data directory. Returns the memory usage, in bytes, of a fleet of this size.
 ///
 /// This runs in a subprocess, because the threads of a store hold its lock for some time after the store is dropped.
 async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {

@@ -125,8 +125,7 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
         FloodKind::SlowGzipBomb => {
             let mut head = format!("{POST}Content-Encoding: gzip\r\n\r\na\r\n").into_bytes();
             head.extend(GZIP_HEADER);
-            // an unfinished stored block is sufficient, because the server does not process the body before it is
-            // complete
+            // the gzip data can stay incomplete, because the server decompresses a body only after receiving all of it
             drip(stream, &head, b"\r\n4\r\n\x63\x60\x18\x05").await
         }
         FloodKind::Fragments => {

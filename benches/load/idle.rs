@@ -78,7 +78,7 @@ impl Idle {
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
         let rest = Duration::from_secs(self.rest_seconds);
-        // first wait until the work caused by the connections is done
+        // let the server finish handling the new connections before measuring
         tokio::time::sleep(rest / 2).await;
         let before = server.cpu_seconds()?;
         tokio::time::sleep(rest).await;

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The pause before the single retry of a request that received an error response. It equals the node's `Retry-After`.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The observations of an operator.
+/// Statistics that the operator collects during a run.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Observations {
     requests: usize,

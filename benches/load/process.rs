@@ -18,7 +18,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Time limit for the start of a server.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long an idle connection is reused. A node closes it after ten seconds.
+/// How long an idle HTTP connection stays in the pool. It must be below the ten seconds after which a node closes it.
 pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
 
 /// A server that runs until it is dropped.
@@ -29,7 +29,7 @@ pub(crate) struct Server {
     /// The URL and the token for operators. Servers other than Ampora have none.
     pub(crate) admin: Option<(String, String)>,
     data: Option<TempDir>,
-    /// A shared client, because creating one reads the certificate authorities of the system.
+    /// Reused for API requests, because creating a client loads the system's CA certificates.
     client: reqwest::Client,
 }
 
@@ -99,8 +99,8 @@ impl Server {
         })
     }
 
-    /// Kills the server and starts it again at the same address for agents. If `lose_data` is true, it starts with an
-    /// empty directory.
+    /// Kills the server and restarts it on the same OpAMP address. If `lose_data` is true, it starts with an empty
+    /// directory.
     pub(crate) async fn kill_and_start(&mut self, lose_data: bool) -> anyhow::Result<()> {
         self.child.kill().await?;
         let old_data = self.data.take().filter(|_| !lose_data);
@@ -110,7 +110,7 @@ impl Server {
         Ok(())
     }
 
-    /// Returns the socket address for agents.
+    /// Returns the socket address to which agents connect.
     pub(crate) fn agents_address(&self) -> anyhow::Result<SocketAddr> {
         let addresses = self.agents.socket_addrs(|| None)?;
         addresses.first().copied().context("the URL has no address")
@@ -133,7 +133,8 @@ impl Server {
         Ok(data)
     }
 
-    /// Starts another server for comparison. It must print its address.
+    /// Starts a server other than Ampora, for comparison. The program must print its address on its first line of
+    /// output.
     pub(crate) async fn peer(program: &Path, core: Option<u32>) -> anyhow::Result<Self> {
         let mut child = command(program, core).stdout(Stdio::piped()).spawn()?;
         let Some(out) = child.stdout.take() else {

@@ -29,7 +29,7 @@ pub(crate) struct Returning {
     lost: bool,
 }
 
-/// Time limit until all agents were asked for their full state.
+/// Time limit for the server to request the full state of every agent.
 const DEADLINE: Duration = Duration::from_secs(900);
 
 const REQUESTED: &str = "ampora_opamp_full_states_asked_total";

@@ -82,11 +82,11 @@ async fn refusal_message(old: &Path, data: &Path) -> anyhow::Result<String> {
         .output();
     let output = tokio::time::timeout(Duration::from_secs(30), serve)
         .await
-        .context("the old build has started")??;
+        .context("the old build kept running instead of refusing the data directory")??;
     let text = String::from_utf8(output.stderr)?;
     ensure!(
         text.contains("needs ampora"),
-        "the old build names no version: {text}"
+        "the old build's error does not name the required version: {text}"
     );
     Ok(text)
 }
@@ -127,7 +127,7 @@ async fn run_under_load(
     let (before, began_us, mut peak) = (fleet.summary(), SystemClock.micros(), 0);
     tokio::select! {
         result = change(cluster, &members) => result?,
-        result = operator.work(&members) => result.context("the operator has noticed")?,
+        result = operator.work(&members) => result.context("the operator was disrupted")?,
         () = track_connects(&fleet, &mut peak) => {}
     }
     let took = SystemClock.elapsed(began_us);
@@ -149,10 +149,10 @@ async fn run_under_load(
         "repeated_offers": offers,
         "changed_uids": after.renamed,
     });
-    // Two nodes share the reconnects, and each refuses those above its rate.
+    // The agents of a stopped node reconnect to two other nodes, each of which accepts `ACCEPT_RATE` per second.
     ensure!(
         peak < u64::from(2 * ACCEPT_RATE) && refused + offers + after.renamed == 0,
-        "agents have noticed: {result:#}"
+        "agents were disrupted: {result:#}"
     );
     Ok(result)
 }

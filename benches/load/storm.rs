@@ -28,7 +28,7 @@ pub(crate) struct Storm {
 /// Time between the end of a flood and the last measurement of memory.
 const COOLDOWN: Duration = Duration::from_secs(12);
 
-/// The metrics in the result.
+/// The counters to report: the key in the JSON result, and the name of the metric.
 const COUNTERS: [(&str, &str); 8] = [
     (
         "cut_silent",

@@ -19,7 +19,7 @@ pub(crate) const WITNESS_SELECTOR: &str = "role=witness";
 /// seed of its own.
 const CROWD_SEED: u64 = 1;
 
-/// Returns the plan for idle agents with the label `role`.
+/// Returns the plan for idle agents whose `role` label has the given value.
 pub(crate) fn plan(
     slots: &[u64],
     agents: usize,
@@ -56,8 +56,8 @@ pub(crate) async fn crowd(
     Ok(SimulatedFleet::start(plan).await?)
 }
 
-/// Starts agents that connect to one node only and send a message every second. Each `seed` results in different
-/// agents.
+/// Starts agents that connect to one node only and send a message every second. Each `seed` gives them different
+/// instance UIDs.
 pub(crate) async fn witnesses(
     slot: u64,
     agents: usize,

@@ -20,7 +20,7 @@ use crate::wait::Stopwatch;
 /// Number of dispatches that are queried in parallel.
 const PARALLEL_QUERIES: usize = 8;
 
-/// Time limit for the final state of a restart. The agent must confirm it within 120 s, and the queried node may be
+/// Time limit for a restart to reach a final state. The agent must confirm it within 120 s, and the queried node may be
 /// slightly behind.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -77,7 +77,7 @@ impl Responses {
     }
 }
 
-/// Requests a restart of an agent from a node.
+/// Asks the node in `slot` to restart an agent.
 pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> ApiResponse {
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     operator
@@ -151,7 +151,7 @@ async fn send_requests(
     responses
 }
 
-/// The results of dispatches to one agent each.
+/// The aggregated results of dispatches that each target a single agent.
 #[derive(Debug, Default)]
 pub(crate) struct DispatchResults {
     pub(crate) succeeded: usize,
@@ -159,9 +159,9 @@ pub(crate) struct DispatchResults {
     pub(crate) failed: BTreeMap<String, usize>,
     /// Dispatches that are unfinished or missing.
     pub(crate) open: usize,
-    /// Sorted times from queued to marked as sent, in milliseconds, by the node that owns the agent.
+    /// Milliseconds from `queued_at` to `sent_at`, grouped by the node that owns the agent.
     sent_ms: BTreeMap<u64, Vec<i128>>,
-    /// Sorted times from queued to finished, in milliseconds, of successful dispatches.
+    /// Milliseconds from `queued_at` to `finished_at` for each successful dispatch, sorted.
     pub(crate) finished_ms: Vec<i128>,
 }
 
@@ -185,7 +185,7 @@ impl DispatchResults {
         sent_ms.extend(ms_since_queued(delivery, "sent_at"));
     }
 
-    /// Returns the sorted times from queued to marked as sent, in milliseconds, for agents that the node in `slot` does
+    /// Returns the sorted times from `queued_at` to `sent_at`, in milliseconds, for agents that the node in `slot` does
     /// not own.
     pub(crate) fn sent_ms_excluding(&self, slot: u64) -> Vec<i128> {
         let others = self.sent_ms.iter().filter(|(owner, _)| **owner != slot);

@@ -16,7 +16,7 @@ pub(crate) const AGENTS: &str = "agents";
 /// The namespace of the bridge.
 const BASE: &str = "base";
 
-/// A direction between two nodes: sender and receiver.
+/// One direction of the link between two nodes, as the slots `(sender, receiver)`.
 pub(crate) type Direction = (u64, u64);
 
 /// The nftables rules. They drop packets on the bridge, so senders get no error.
@@ -37,7 +37,7 @@ table bridge field {
     }
 }";
 
-/// Percentage of packets that are lost in an unreliable direction.
+/// Percentage of packets that [`drop_at_random`] drops. Must match the number in [`RULES`].
 pub(crate) const LOSS_PERCENT: u32 = 30;
 
 /// Returns the namespace of a node.
@@ -145,7 +145,7 @@ pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
     ))
 }
 
-/// Restores all connections.
+/// Stops dropping packets: undoes [`cut`] and [`drop_at_random`].
 pub(crate) fn heal() -> anyhow::Result<()> {
     for set in ["cut", "lossy"] {
         run_nft_in_base(&["flush", "set", "bridge", "field", set])?;

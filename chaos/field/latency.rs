@@ -79,11 +79,11 @@ impl LatencyHistogram {
 
 #[test]
 fn quantiles_lie_between_the_bounds_of_their_buckets() {
-    let mut ages = LatencyHistogram::default();
+    let mut histogram = LatencyHistogram::default();
     let text = format!("{BUCKET}0.01\"}} 50\n{BUCKET}0.1\"}} 100\n{BUCKET}+Inf\"}} 100\n");
-    ages.add(&text);
-    assert_eq!(ages.count(), 100.0);
-    assert!((ages.quantile_ms(0.5) - 10.0).abs() < 1e-9);
-    assert!((ages.quantile_ms(0.75) - 55.0).abs() < 1e-9);
-    assert_eq!(ages.since(&ages.clone()).count(), 0.0);
+    histogram.add(&text);
+    assert_eq!(histogram.count(), 100.0);
+    assert!((histogram.quantile_ms(0.5) - 10.0).abs() < 1e-9);
+    assert!((histogram.quantile_ms(0.75) - 55.0).abs() < 1e-9);
+    assert_eq!(histogram.since(&histogram.clone()).count(), 0.0);
 }

@@ -105,7 +105,7 @@ fn check_requirements() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Replaces this process by a program that starts it again in another stage.
+/// Replaces this process with the wrapper `program`, which runs this executable again in the given `stage`.
 fn exec_stage(
     program: &str,
     wrapper_args: &str,

@@ -58,7 +58,7 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Ctrl-C ends only this program and does not start a shutdown of the nodes
+            // a separate process group keeps Ctrl-C from reaching the node and starting its shutdown
             .process_group(0);
         let mut node = Self {
             child: command.spawn().context("cannot start `ip`")?,

@@ -17,7 +17,7 @@ use crate::wait::{Stopwatch, until};
 use crate::watch::{PeakCounts, Watch};
 use crate::{Arguments, crowds};
 
-/// Time limit for conditions that are reached without further action.
+/// Maximum time to wait for the cluster to reach an expected state on its own.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// Page size for lists.
@@ -35,7 +35,7 @@ pub(crate) struct Testbed {
     /// Small crowds, each with the slot of the only node to which it connects.
     pub(crate) witnesses: Vec<(u64, SimulatedFleet)>,
     pub(crate) targets: Targets,
-    /// Restarts that agents carried out before they were stopped.
+    /// Number of restarts carried out by crowds that are no longer running.
     restarts: u64,
     watch: Option<Watch>,
     peaks: PeakCounts,

@@ -44,7 +44,7 @@ impl Watch {
         }
     }
 
-    /// Returns the highest numbers of all nodes so far.
+    /// Returns the highest counts that any node has reported so far.
     pub(crate) fn peaks(&self) -> PeakCounts {
         let counts = self.counts.lock();
         let merge = |total: PeakCounts, node: &PeakCounts| PeakCounts {

@@ -23,7 +23,7 @@ pub fn at_rate(true_us: u64, rate: u64) -> u64 {
 pub struct Clocks {
     boot_us: AtomicU64,
     wall_ms: AtomicU64,
-    /// A clock that stops in suspend. A mutant (a deliberately injected bug) reads it instead of the boot time.
+    /// A clock that stops during suspend. Only a mutant (a deliberately injected bug) reads it, in place of `boot_us`.
     monotonic_us: AtomicU64,
 }
 

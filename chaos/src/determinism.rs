@@ -35,7 +35,7 @@ pub fn compare(seed: u64, program: &Path, out: &mut impl Write) -> anyhow::Resul
         lines += 1;
     }
     for run in [&mut first, &mut second] {
-        // the process would block on its output, which nothing reads any more
+        // after a mismatch the trace is no longer read, so the process would block on a full pipe
         if !identical {
             run.kill()?;
         }

@@ -15,7 +15,7 @@ use crate::world::{World, retry_until_success};
 
 const SECOND_US: u64 = 1_000_000;
 
-/// The error of the wrong clock: 40 days.
+/// How far the faulty wall clock is ahead: 40 days.
 const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
 
 impl World {
@@ -26,7 +26,7 @@ impl World {
             0 => self.restore_disk(index, &backups[index])?,
             1 => self.copy_disk(index),
             2 => self.change_addresses()?,
-            _ => self.elect_wrong_clock(index)?,
+            _ => self.elect_node_with_wrong_clock(index)?,
         }
         Ok(())
     }
@@ -70,7 +70,7 @@ impl World {
         Ok(())
     }
 
-    fn elect_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
+    fn elect_node_with_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
         // downtime is measured when a term begins, so the node must not be the leader yet
         let index = (index + usize::from(self.leader() == Some(index))) % self.machines.len();
         self.trace.note(

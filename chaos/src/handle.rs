@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clocks::Clocks;
 use crate::network::Packet;
 
-/// Maximum number of unread messages of a node. Further messages are lost, as in a full buffer of the kernel.
+/// Maximum number of unread messages in a node's inbox. Further messages are dropped, as by a full socket buffer.
 pub const INBOX_MAX: usize = 4_096;
 
 /// Capacity of a node's queues of operator requests and of new agent connections.
@@ -110,7 +110,7 @@ impl NodeHandle {
     /// Removes the channels and state, because the process has ended.
     pub fn clear(&self) {
         let process = std::mem::take(&mut *self.process.lock());
-        // release the lock first, because dropping the channels may wake tasks that use it
+        // drop the state only after releasing the lock, because closing the channels may wake tasks that take the lock
         drop(process);
     }
 

@@ -38,11 +38,11 @@ pub struct Machine {
     pub clocks: Arc<Clocks>,
     /// Its disk.
     pub disk: CrashKv,
-    /// Whether flushes of the disk take long.
+    /// Whether disk flushes are stalled.
     pub is_stalling: Arc<AtomicBool>,
     /// Its power state.
     pub power: PowerState,
-    /// The rate of its clocks, in millionths.
+    /// The speed of its clocks, in millionths of the speed of true time.
     pub rate: u64,
     /// The offset of its wall clock.
     pub wall_offset_ms: i64,

@@ -56,7 +56,7 @@ impl Fault {
         Self::LinkQuality,
     ];
 
-    /// Faults that reveal known kinds of bugs. Many runs would not contain them by chance.
+    /// Faults that reveal known kinds of bugs. With a purely random choice, many runs would miss them.
     const REQUIRED: &[Self] = &[
         Self::KillUnflushed,
         Self::LongSuspend,
@@ -176,7 +176,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Returns a running machine at random, with a preference for the leader.
+    /// Picks a random machine, with a preference for the leader. Returns `None` if that machine is not running.
     fn pick_victim(&mut self, world: &World) -> Option<usize> {
         let leader = world.leader().filter(|_| self.rng.chance(400));
         let random_index =
@@ -235,7 +235,7 @@ impl Nemesis {
             }
             Fault::PowerOutage if self.outage_us.is_some() => return false,
             Fault::PowerOutage => {
-                // until the outage, nothing is flushed, so only data that was acknowledged too early can be lost
+                // nothing is flushed until the outage, so a write that is acknowledged before its flush can be lost
                 set_disks_stalling(world, true);
                 let now_us = world.trace.now_us();
                 self.outage_us = Some(now_us + self.rng.between(200_000, 3_000_000));

@@ -2,8 +2,8 @@
 //!
 //! It loses, delays, duplicates and reorders messages, and has partitions.
 //!
-//! A partition may affect only one direction. A dedicated random number generator decides whether a message is lost,
-//! delayed or duplicated when it is sent.
+//! A partition may affect only one direction. When a message is sent, a dedicated random number generator decides
+//! whether it is lost, delayed or duplicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -214,7 +214,7 @@ pub struct Endpoint {
     network: Network,
 }
 
-/// Removes a call from the waiting calls when it is dropped.
+/// A guard that removes its call from `pending_calls` on drop.
 struct CallGuard {
     number: u64,
     network: Network,

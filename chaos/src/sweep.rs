@@ -12,7 +12,7 @@ use clap::Args;
 
 use crate::mutants;
 
-/// Number of seeds within which each mutant must be found.
+/// Number of seeds that are tried for each mutant. At least one of them must detect it.
 const SEEDS_PER_MUTANT: u64 = 40;
 
 /// Options of a sweep.

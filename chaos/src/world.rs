@@ -38,7 +38,7 @@ const FAULTS_UNTIL_US: u64 = 45_000_000;
 /// The length of the period with faults during a staged rollout.
 const STAGED_FAULTS_US: u64 = 12_000_000;
 
-/// The time within which everything must recover, both after the random faults and after the drill (an operational
+/// The time limit for recovery. It applies after the random faults, and again after the drill (a simulated operational
 /// accident).
 const RECOVERY_US: u64 = 155_000_000;
 
@@ -191,7 +191,7 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether there was no violation. A run ends at the first one, because later ones mostly follow from it.
+    /// Returns `true` if no invariant was violated. A run ends at the first violation, which usually causes later ones.
     fn is_clean(&self) -> bool {
         self.trace.violations().is_empty()
     }
@@ -227,7 +227,7 @@ impl World {
                 // a full buffer loses messages
                 drop(inbox.try_send(packet));
             } else if let Payload::Response(bytes) = packet.payload {
-                // the restart checks run before a node has an inbox
+                // a starting node has no inbox yet, but its restart checks need their responses
                 self.network.deliver_response(packet.call, bytes);
             }
         }

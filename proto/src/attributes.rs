@@ -182,7 +182,7 @@ fn details_json(components: &BTreeMap<String, wire::ComponentDetails>) -> Value 
 }
 
 /// Formats a time as RFC 3339 in UTC with milliseconds; 0 becomes null (C-108). Every `u64` can be formatted, because
-/// its range ends in the year 2554.
+/// `u64::MAX` nanoseconds is a time in the year 2554.
 fn time_json(unix_nano: u64) -> Value {
     if unix_nano == 0 {
         return Value::Null;

@@ -18,7 +18,7 @@ pub const ENCODED_BYTES_MAX: usize =
 
 /// First bytes of the canonical encoding. The last one is the format version.
 const MAGIC: [u8; 4] = *b"amf\x01";
-/// Length of the magic bytes and the number of files.
+/// Length of the header, which consists of the magic bytes and the file count.
 const HEADER_BYTES: usize = MAGIC.len() + 4;
 
 /// One file. The server does not interpret its body (C-137).
@@ -98,7 +98,7 @@ impl Files {
         self.0.len()
     }
 
-    /// Returns `true` if there are no files. A collector that is offered an empty set stops (C-135).
+    /// Returns `true` if there are no files. Offering an empty set stops the collector (C-135).
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

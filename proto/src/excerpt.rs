@@ -185,7 +185,7 @@ mod tests {
         assert!(short.ends_with(&format!("\n{reason}\n{end}")), "{short}");
     }
 
-    /// After an unknown component, a collector lists all components that it supports.
+    /// A collector's error about an unknown component lists all components that it supports.
     #[test]
     fn both_ends_of_a_long_last_line_are_kept() {
         let components = "prometheusremotewrite ".repeat(200);

@@ -35,7 +35,7 @@ pub struct Incoming {
     pub uid: InstanceUid,
     /// The decoded message.
     pub message: wire::AgentToServer,
-    /// Identifies byte-identical repetitions (C-296); see [`digest()`].
+    /// A hash of the body, used to detect byte-identical repetitions (C-296); see [`digest()`].
     pub digest: u64,
 }
 

@@ -15,7 +15,7 @@ use crate::session::ConnectionKey;
 
 /// An alias expires after this time without use. Agents adopt a new uid with their next message.
 pub const ALIAS_MS: u64 = 600_000;
-/// The number of aliases that a node keeps, about 6 MiB. When it is reached, the least recently used alias is
+/// The maximum number of aliases per node (about 6 MiB of memory). At this limit, the least recently used alias is
 /// removed.
 pub const ALIASES_MAX: usize = 65_536;
 /// If two agents with the same uid are both active within this time, the uid counts as contested.

@@ -21,11 +21,11 @@ pub const FIRST_BATCH: u32 = 10;
 /// confirmed before the new process's health reaches the log.
 pub const SETTLE_MS: u64 = 2_000;
 
-/// How long an action for connected agents waits for disconnected ones before it skips them. Agents disconnect briefly
-/// when their node fails.
+/// How long an action for a fixed set of agents waits for disconnected ones before it skips them. Agents disconnect
+/// briefly when their node fails.
 pub const RECONNECT_MS: u64 = 30_000;
 
-/// How long an incomplete action waits for its remaining agents to be added before it is stopped.
+/// How long an action for a fixed set of agents waits for the rest of the set to be added. The action is then stopped.
 pub const INCOMPLETE_MS: u64 = 60_000;
 
 /// The next step of a bulk action.

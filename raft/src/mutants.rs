@@ -23,7 +23,7 @@ pub enum Mutant {
     PurgeBeyondRows,
     /// A clock that stops during suspend is used as boot time.
     MonotonicTime,
-    /// Reads are served by this node without contacting others.
+    /// A node serves reads from its local state, without contacting other nodes.
     LocalReads,
     /// A new configuration is offered to all agents at once.
     NoSlowStart,
@@ -33,11 +33,11 @@ pub enum Mutant {
     RevisionIgnored,
     /// A node writes to sockets without checking its lease.
     ActsPastLease,
-    /// The holder of a named lease considers it valid until it is notified otherwise.
+    /// The holder of a named lease assumes that the lease is valid until the holder is told otherwise.
     HolderSure,
     /// Deliveries that a dead node has sent never reach a final state.
     DeadUnfinished,
-    /// After a restart, a node treats the missing claims of its agents as pending.
+    /// When its epoch ends, a node treats its agents as having a pending claim, although it has proposed none.
     AgentForgotten,
     /// The log is never purged.
     LogKept,

@@ -42,7 +42,7 @@ pub enum Outcome {
     Deliveries {
         /// Indices of the marks that took effect, in order.
         taken: Vec<u16>,
-        /// Whether more remain because the limit of the entry was reached.
+        /// Whether deliveries remain because the entry reached its limit.
         more: bool,
     },
     /// The entry was rejected and changed nothing.
@@ -51,7 +51,7 @@ pub enum Outcome {
     Removed {
         /// The number of removed items.
         count: u32,
-        /// Whether more remain because the limit of the entry was reached.
+        /// Whether items remain because the entry reached its limit.
         more: bool,
     },
     /// The token was created.
@@ -330,12 +330,12 @@ pub enum Rejection {
     /// The rollout has no stages, because it follows a default plan.
     #[error("rollout {0} has no stages: it advances as agents confirm")]
     RolloutNotStaged(RolloutId),
-    /// The connection with another cluster cannot be changed in this way.
+    /// The link to another cluster cannot be changed in this way.
     #[error(transparent)]
     Region(#[from] RegionRejection),
 }
 
-/// Why a change to the connection with another cluster was rejected.
+/// Why a change to the link to another cluster was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RegionRejection {
     /// The region does not exist.
@@ -344,7 +344,7 @@ pub enum RegionRejection {
     /// The invitation does not exist.
     #[error("there is no invitation for {0}")]
     UnknownInvitation(Arc<str>),
-    /// The cluster is already connected in this direction, or the name belongs to another one.
+    /// A link to the cluster already exists in this direction, or the name belongs to a different cluster.
     #[error("{0} is already connected: remove it first")]
     NameTaken(Arc<str>),
     /// The other cluster has the same name as this cluster.

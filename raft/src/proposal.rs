@@ -52,7 +52,7 @@ pub struct Origin {
     pub actor: Arc<str>,
     /// The id of the request that caused it.
     pub request_id: Arc<str>,
-    /// Makes retries safe. Set if an operator's request has an idempotency key, its own or a generated one.
+    /// Makes retries safe. Set if an operator's request has an idempotency key, supplied or generated.
     pub idempotency: Option<Idempotency>,
 }
 
@@ -144,7 +144,7 @@ pub enum Proposal {
     ForgetAgent {
         /// The agent.
         agent: InstanceUid,
-        /// A session that may be ended for this, because its agent has been silent for too long.
+        /// The fence of a silent agent's session. That session is ended instead of preventing the removal.
         fence: Option<Fence>,
     },
     /// Removes data that has reached the end of its retention.
@@ -174,7 +174,7 @@ pub enum Proposal {
         /// The revision from `If-Match`.
         revision: Option<u64>,
     },
-    /// Sets when a rollout counts as failed. Proposed by a node that starts with different settings.
+    /// Sets when a rollout counts as failed. A node proposes it at startup if its settings differ from the stored ones.
     PutRolloutRules {
         /// The rules.
         rules: RolloutRules,
@@ -227,7 +227,7 @@ pub enum Proposal {
         /// The node's epoch. The proposal is rejected unless this epoch is live.
         epoch: Epoch,
     },
-    /// Ends the orderly shutdown of a node.
+    /// Completes the orderly shutdown of a node.
     LeaveNode {
         /// The node.
         node: NodeId,
@@ -313,7 +313,7 @@ pub enum Proposal {
     NoteProgress(NoteProgress),
     /// Like [`Proposal::NoteWallTime`], but with the clocks of a majority instead of the leader's.
     NoteClock(NoteClock),
-    /// Records that an operator reads a configuration version with its secrets.
+    /// Records that an operator reads a configuration version unredacted.
     NoteVersionRead(NoteVersionRead),
     /// Revokes a join token.
     DeleteJoinToken {
@@ -334,7 +334,7 @@ pub enum Proposal {
         /// Its name.
         name: Arc<str>,
     },
-    /// Signs a browser in or out with the API token of this id. An expired or used login link starts no session.
+    /// Signs a browser in or out under the API token with this id. An expired or used login link starts no session.
     ChangeBrowserSessions(Arc<str>, BrowserChange),
     /// Records that agents fell silent, or are no longer silent. At most [`crate::fleet::limits::OPS_MAX`].
     NoteSilence(Vec<(InstanceUid, SilenceNote)>),
@@ -347,11 +347,11 @@ pub enum Proposal {
     },
     /// Creates or changes a group together with its variables, and assigns the version as rendered with them.
     PutRenderedGroup(PutGroup, Box<Rendered>),
-    /// Assigns a version to a group with a plan, unless the group has an open rollout.
+    /// Starts rolling out a version to a group according to a plan, unless the group has an open rollout.
     StartRollout(Box<StartRollout>),
-    /// Changes the connection with another cluster.
+    /// Changes the link to another cluster.
     ChangeRegion(Box<ChangeRegion>),
-    /// Records that a scheduled backup was stored under this name, of at most 128 bytes.
+    /// Records that a scheduled backup was stored under this name. The name has at most 128 bytes.
     NoteBackup(Arc<str>, LastBackup),
 }
 

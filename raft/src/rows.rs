@@ -80,7 +80,7 @@ pub enum RowKey {
     Silence(InstanceUid),
     /// The variables of a group.
     Variables(Arc<str>),
-    /// The connections to other clusters.
+    /// The links to other clusters.
     Regions,
     /// The last scheduled backup.
     LastBackup,
@@ -177,9 +177,9 @@ impl RowKey {
         Self::DISK_ONLY_KINDS.contains(&self.kind())
     }
 
-    /// Encodes the key: one byte for the kind, then the fields. Numbers are big-endian, and a name is last.
+    /// Encodes the key: one byte for the kind, then the fields. Numbers are big-endian; a name fills the rest.
     ///
-    /// The format must not change. Within a kind, encoded keys have the same order as keys.
+    /// The format must not change. Within a kind, the encoded bytes sort in the same order as `RowKey` values.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![self.kind()];
         match self {

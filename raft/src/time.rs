@@ -17,9 +17,9 @@ pub const STEP_MAX_MS: u64 = 2_000;
 
 /// Assigns fleet time to the entries of one leader.
 ///
-/// It continues from the last applied time with the leader's boot-time clock. Steps are limited to [`STEP_MAX_MS`].
-/// After a longer stall the clock is rebased; otherwise fleet time would run faster than real time until it had
-/// caught up, and leases would end early.
+/// Fleet time starts at that of the last applied entry and advances with the leader's boot time, by at most
+/// [`STEP_MAX_MS`] per entry. After a longer stall the clock is rebased; otherwise fleet time would run faster than
+/// real time until it had caught up, and leases would end early.
 #[derive(Clone, Debug)]
 pub struct Stamper {
     base_ms: u64,
@@ -28,7 +28,7 @@ pub struct Stamper {
 }
 
 impl Stamper {
-    /// Continues from the last applied fleet time. `boot_ms` must be read after that entry was applied.
+    /// Continues from the last applied fleet time. `boot_ms` must be read after the last entry was applied.
     pub fn new(fleet_ms: u64, boot_ms: u64) -> Self {
         Self {
             base_ms: fleet_ms,

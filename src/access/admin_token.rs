@@ -1,5 +1,5 @@
-//! The node's initial admin token. It is stored in a file that only its owner can read, and
-//! replaced if the file is missing. The fleet stores only its hash.
+//! The node's initial admin token. It is stored in a file with mode 0600, and a new token is
+//! generated if the file is missing. The fleet stores only the token's hash.
 
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -22,8 +22,8 @@ pub fn path(data_dir: &Path) -> PathBuf {
 /// Returns the token to propose at startup, if the file is missing or the token in it is not stored in the fleet. The
 /// proposal invalidates the node's previous token.
 ///
-/// A token that is only in the file is adopted only at the first start, so a revoked token never
-/// becomes valid again.
+/// If the fleet does not know the token in the file, that token is accepted only at the node's first start. Later
+/// starts replace it, so a revoked token never becomes valid again.
 ///
 /// # Errors
 /// Fails if the file cannot be read or written.

@@ -12,7 +12,7 @@ const BURST_FAILURES: u64 = 60;
 /// A client with this many recent failures is suspected of guessing.
 const SUSPECT_FAILURES: u64 = 10;
 
-/// The interval after which one of a client's failures expires.
+/// A client's recorded failures expire one at a time, at this interval.
 const EXPIRY_MS: u64 = 1_000;
 
 /// The maximum number of clients tracked. Entries closest to expiry are evicted first.

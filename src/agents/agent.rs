@@ -57,7 +57,7 @@ pub struct ConnectionState {
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
     pub conflict: Option<Box<UidConflict>>,
-    /// Boot time at which the agent was last known to be alive.
+    /// Boot time from which the agent's silence is measured. Pongs update it only if no heartbeats are expected.
     pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
     pub alive_ms: u64,
@@ -82,7 +82,7 @@ pub struct ConnectionState {
 pub struct UidConflict {
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
-    /// The duplicate uid that the agent used before, kept until the conflict is logged.
+    /// The uid that the agent shared with another agent before it got a new one, kept until the conflict is logged.
     pub former_uid: Option<InstanceUid>,
 }
 

@@ -254,7 +254,7 @@ mod tests {
 
     /// An agent whose reports keep changing must not fill the disk.
     #[tokio::test]
-    async fn changing_reports_of_one_agent_keep_few_files_and_bytes() {
+    async fn disk_usage_of_an_agent_with_changing_reports_is_bounded() {
         let (dir, bodies) = start(Some(1));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let report = |n: u32| {

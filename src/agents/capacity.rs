@@ -23,7 +23,7 @@ const CANDIDATES_MAX: usize = 4_096;
 /// The number of records examined before yielding to other tasks.
 const RECORDS_PER_YIELD: usize = 1_024;
 
-/// The pause after a pass, as a multiple of its duration, so that refused agents cause little work.
+/// The pause after a pass, as a multiple of the pass's duration. It limits the CPU time that refused agents can cause.
 const PAUSE_FACTOR: u64 = 9;
 
 /// The number of candidates tried per new agent. Another node may evict the same candidate first.
@@ -55,7 +55,7 @@ struct EvictionCandidates {
     next_pass_ms: u64,
 }
 
-/// Evicts one disconnected agent, enrolled with `token` if that is set. Returns `false` if none can be removed.
+/// Evicts one disconnected agent. If `token` is set, only its agents qualify. Returns `false` if none can be removed.
 pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
     for _ in 0..EVICTION_ATTEMPTS {
         let Some(uid) = next_candidate(server, token).await else {

@@ -108,7 +108,7 @@ impl Changes {
         }
     }
 
-    /// Takes the failures that were cleared. [`Self::next_desired`] also returns the agents concerned.
+    /// Takes the failures that were cleared. The affected agents are also in the set from [`Self::next_desired`].
     pub fn take_cleared_failures(&self) -> ClearedFailures {
         std::mem::take(&mut self.state.lock().cleared_failures)
     }

@@ -1,10 +1,10 @@
-//! Proposes *claims*, by which this node takes ownership of an agent, and turns changes of sessions in the log into
+//! Proposes *claims*, by which this node takes ownership of an agent, and turns committed session changes into
 //! events for [`super::ownership`].
 //!
 //! A claim is a compare-and-set on the session's *fence*, a number that grows with each new owner. If two nodes claim
 //! an agent, the later connection wins, provided that it is still alive: after a conflict, a node pings its socket
-//! before it retries. A node that loses a session stops serving the agent but leaves the socket open, because further
-//! traffic on it reveals two agents with the same uid.
+//! before it retries. A node that loses a session stops serving the agent but leaves the socket open: any further
+//! traffic on that socket shows that two agents share the uid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -109,8 +109,8 @@ fn claim_status(agent: &Agent) -> ClaimStatus {
         .map_or(ClaimStatus::Pending, ClaimStatus::Owned)
 }
 
-/// Returns the session that a claim must expect. `Some(None)` means that the agent has no session, and `None` that it
-/// is new and the cluster is full.
+/// Returns the expected value for a claim's compare-and-set. `Some(None)` means that the agent has no session, and
+/// `None` that the agent is new and the cluster is full.
 fn expected_session(server: &AgentServer, uid: InstanceUid) -> Option<Option<Session>> {
     let view = server.consensus.view();
     match view.fleet.agent_record(uid) {
@@ -280,7 +280,7 @@ pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) 
     }
 }
 
-/// Clears all fences at the end of an epoch, so that nothing queued in it is sent.
+/// Clears all fences at the end of an epoch, so that no instruction queued during that epoch is sent.
 pub(super) async fn clear_fences(server: &AgentServer) {
     for chunk in server.registry.uids().chunks(RECLAIM_CHUNK) {
         for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {

@@ -46,8 +46,8 @@ pub struct EncodedBodies {
     pub effective: Option<Bytes>,
 }
 
-/// Converts a report into an update and stores its bodies. `wall_ms` is recorded if the health has
-/// changed.
+/// Converts a report into an update and stores its bodies. If the agent's health has changed, `wall_ms`
+/// is recorded as the time of the change.
 pub fn update(
     reporter: &BodyReporter,
     report: &Report,
@@ -101,7 +101,7 @@ fn encode(message: &impl Message) -> Bytes {
 }
 
 /// Returns the names that fit into a record, plus a marker if there are more. Skips names that are
-/// too long for a custom message.
+/// too long to be used as the capability of a custom message.
 fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));

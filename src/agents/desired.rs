@@ -71,8 +71,8 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
 /// Builds the report that is committed with this node's claim of an agent, so that a new agent and its data are added
 /// to the fleet in one step.
 ///
-/// Returns `None` if the message has no description or the fleet already has one, or if the cluster's feature level is
-/// too low.
+/// Returns `None` if the message has no description, if the fleet already has a description of the agent, or if the
+/// cluster's feature level is too low.
 pub fn first_report(
     server: &AgentServer,
     uid: InstanceUid,

@@ -27,7 +27,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 /// `ServerToAgent.flags`: asks the agent to report its full state.
 const REPORT_FULL_STATE: u64 = 0x1;
 
-/// The number of attempts per enrollment. After an attempt has made room, another new agent may take it first.
+/// The number of attempts per enrollment. Another new agent may take the slot that an eviction has freed.
 const ENROLL_ATTEMPTS: usize = 3;
 
 /// The maximum length of a token. Generated tokens have 47 characters.
@@ -39,7 +39,7 @@ const AGENTS_PER_YIELD: usize = 256;
 /// The interval between two checks for connections whose token no longer exists.
 const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
 
-/// The time passed to checks that do not depend on it. Reading the real time would take a lock for every message.
+/// A placeholder for checks whose result does not depend on the time. Reading the clock would take a lock per message.
 const UNUSED_TIME_MS: u64 = 0;
 
 /// The reason why an agent is not enrolled.
@@ -103,7 +103,7 @@ fn enrollment_status(
     )
 }
 
-/// Returns the current time on the replicated clock with which the expiry times of tokens are compared.
+/// Returns the current *deadline time*, the replicated time against which token expiry is checked.
 pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
     let fleet_ms = server.consensus.fleet_time_ms();
     server.consensus.view().fleet.deadline_ms(fleet_ms)

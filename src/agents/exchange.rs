@@ -228,8 +228,8 @@ fn process(
         // The agent left this connection while the message waited. Detach the session, or it would never be dropped.
         state.session.connection_lost(source.connection());
     }
-    // If another node has taken the session, the agent stays attached to its socket here: a pong reveals a duplicate
-    // uid, and closing the socket frees the agent's state.
+    // If another node has taken the session, the agent stays attached to its socket here, so that a later pong can
+    // reveal a duplicate uid. The agent's state is freed when the socket closes.
     let attachment = if outcome.goodbye || state.ownership.can_drop() {
         Attachment::Left(uid)
     } else {

@@ -27,7 +27,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);
 const OK: u16 = 200;
 /// The message is malformed.
 const BAD_REQUEST: u16 = 400;
-/// This node does not own the session, and a poll is never forwarded twice.
+/// This node does not own the session. It refuses the poll instead of forwarding it a second time.
 const MISDIRECTED: u16 = 421;
 
 /// The requests that this node sends to other nodes in order to serve agents.

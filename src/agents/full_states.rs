@@ -10,7 +10,7 @@ use crate::telemetry::names;
 /// The initial estimate of the size of a full state.
 const FIRST_ESTIMATE_KIB: u16 = 32;
 
-/// Each response moves the estimate toward its actual size, by the difference between the two divided by this number.
+/// The smoothing factor: each response corrects the size estimate by about `1 / ESTIMATE_SMOOTHING` of its error.
 const ESTIMATE_SMOOTHING: i32 = 8;
 
 const KIB: u32 = 1024;

@@ -29,7 +29,7 @@ const REQUEST_INSTANCE_UID: u64 = 0x1;
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) incoming: Incoming,
-    /// The uid that replaces the one in the message. The reply assigns it.
+    /// The uid that replaces the one in the message. It is sent to the agent in the reply.
     pub(super) new_uid: Option<InstanceUid>,
     /// The fingerprint of the description in the message.
     fingerprint: Option<u64>,
@@ -53,7 +53,7 @@ pub(super) enum MessageRoute {
     Redirect(InstanceUid),
 }
 
-/// Resolves the uid of a message. Returns `None` if it is bound to another enrollment token.
+/// Resolves the uid of a message. Returns `None` if the uid is bound to another enrollment token.
 pub(super) fn identify(
     server: &AgentServer,
     source: &MessageSource,
@@ -85,7 +85,7 @@ pub(super) fn identify(
     })
 }
 
-/// Decides whether the source's connection may use the uid, and if so links the agent to it.
+/// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
 pub(super) fn route(
     server: &AgentServer,
     source: &MessageSource,

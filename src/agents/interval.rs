@@ -26,8 +26,8 @@ impl Intervals {
         window_ms.max(u64::from(longest) * 1_500)
     }
 
-    /// Scales `silent_ms` down by the factor by which the agent's own window exceeds the configured `window_ms`, so
-    /// that the result can be compared with `window_ms`.
+    /// Rescales `silent_ms` from the agent's own window to the configured `window_ms`. For example, a silence of half
+    /// the agent's window becomes half of `window_ms`.
     pub fn relative_ms(&self, silent_ms: u64, window_ms: u64) -> u64 {
         let own_ms = u128::from(self.window_ms(window_ms).max(1));
         let relative = u128::from(silent_ms) * u128::from(window_ms) / own_ms;

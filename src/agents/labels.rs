@@ -1,4 +1,4 @@
-//! Selects the attributes of an agent that become its labels when not all of them fit into its record.
+//! Selects which of an agent's attributes become labels when its record has no room for all of them.
 //!
 //! Identifying attributes come first, then short ones, which selectors typically use. Arrays and maps come last,
 //! because selectors ignore them. The keys of dropped attributes are stored, so that operators can see which labels are
@@ -40,7 +40,7 @@ pub fn select_within_limits(
     ranked.sort_by_key(|(rank, _)| *rank);
     let (mut labels, mut bytes_left, mut key_bytes_left) =
         (Vec::new(), LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
-    let mut is_cut = false;
+    let mut has_dropped = false;
     for ((_, _, bytes), attribute) in ranked {
         let key: Arc<str> = attribute.key.into();
         if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= bytes_left {
@@ -52,7 +52,7 @@ pub fn select_within_limits(
             });
             continue;
         }
-        is_cut = true;
+        has_dropped = true;
         let bytes = label_bytes(&key, "");
         if bytes <= key_bytes_left {
             key_bytes_left -= bytes;
@@ -60,7 +60,7 @@ pub fn select_within_limits(
         }
     }
     labels.sort_by(|a, b| a.key.cmp(&b.key));
-    (labels, is_cut)
+    (labels, has_dropped)
 }
 
 #[cfg(test)]
@@ -81,10 +81,10 @@ mod tests {
 
     /// Returns the keys of the kept and of the dropped labels.
     fn split(description: &wire::AgentDescription) -> (Vec<String>, Vec<String>) {
-        let (labels, is_cut) = select_within_limits(merged(description), description);
+        let (labels, has_dropped) = select_within_limits(merged(description), description);
         assert!(labels.is_sorted_by(|a, b| a.key < b.key));
         let (cut, kept): (Vec<_>, Vec<_>) = labels.into_iter().partition(Label::is_cut);
-        assert!(is_cut || cut.is_empty());
+        assert!(has_dropped || cut.is_empty());
         let keys = |labels: Vec<Label>| labels.iter().map(|label| label.key.to_string()).collect();
         (keys(kept), keys(cut))
     }

@@ -23,7 +23,7 @@ pub fn record(
     now_ms: u64,
 ) {
     let wall_ms = server.clock.wall_ms();
-    // A consecutive sequence number shows that the process kept running, however long the gap.
+    // A consecutive sequence number shows that the agent has not restarted, so even a long gap is a real interval.
     let last = state.session.last_sequence();
     let is_consecutive =
         sequence.is_some() && last.and_then(|last| last.checked_add(1)) == sequence;

@@ -1,5 +1,5 @@
-//! Maintains this node's liveness lease, which it must renew to remain the owner of its agents, and its epoch, a number
-//! that grows each time the node registers with the cluster.
+//! Maintains this node's liveness lease and epoch. The node must renew the lease to remain the owner of its agents. The
+//! epoch grows each time the node registers with the cluster.
 //!
 //! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the TTL on its monotonic
 //! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and instructions before
@@ -25,7 +25,7 @@ use super::claims;
 use super::server::AgentServer;
 use crate::cluster::origin;
 
-/// The lease of a single node never expires, because no other node could declare it dead.
+/// The lease expiry time of a standalone node, which no other node could declare dead.
 const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// The number of renewals per TTL. Three in a row may be lost.
@@ -157,7 +157,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             checked = check_lease(&server) => checked,
             () = stop.cancelled() => return,
         };
-        // If the lease expired before it was renewed, treat it as lost and regained, which wakes the deferred work.
+        // Treat a late renewal as losing and regaining the lease, so that work deferred in between is woken.
         could_act &= !server.may_act() || server.clock.boot_ms() < previous_expiry_ms;
         let pause = match checked {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,

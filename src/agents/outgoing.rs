@@ -1,4 +1,4 @@
-//! Encodes messages to agents, and records the offers and instructions in them once they are written to the transport.
+//! Encodes messages to agents, and records a message's offer and instructions once it is written to the transport.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::telemetry::names;
 /// (C-304).
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
 
-/// The error message for agents above `agents.max`.
+/// The error message for agents that are refused because `agents.max` is reached.
 pub const AGENT_LIMIT_ERROR: &str = "the cluster has reached its agent limit (agents.max)";
 
 /// An encoded reply or push.

@@ -24,7 +24,7 @@ use ampora_raft::records::ReleaseReason;
 pub struct Ownership {
     phase: OwnershipPhase,
     connection: Option<ConnectionKey>,
-    /// The socket that the agent used before another node took the session. It may still be active.
+    /// The socket that the agent used before another node took the session. This socket may still be in use.
     displaced: Option<ConnectionKey>,
     /// Whether the session assumes that the fleet already has a record of the agent.
     has_record: bool,
@@ -42,7 +42,7 @@ enum OwnershipPhase {
 pub enum OwnershipEvent {
     /// The agent uses this connection from now on.
     Connected(ConnectionKey),
-    /// The agent has left this connection, which may not be its current one.
+    /// The agent has left this connection, which is not necessarily its current one.
     Disconnected(ConnectionKey, ReleaseReason),
     /// This node should claim the agent, provided that the agent is connected.
     ClaimWanted,
@@ -52,7 +52,7 @@ pub enum OwnershipEvent {
     ClaimFailed,
     /// The pending claim was granted, but another node has taken the session since.
     ClaimOvertaken(Takeover),
-    /// A log entry has ended the session with this fence, which may not be the current session.
+    /// A log entry has ended the session that has this fence. It is not necessarily the current session.
     SessionEnded(Fence, SessionEnd),
     /// Another node claimed the agent while this node was considered dead.
     OwnedElsewhere(Takeover),
@@ -80,7 +80,7 @@ pub enum Takeover {
     TakenBack,
 }
 
-/// The state of the fleet after it has ended a session of this node.
+/// The agent's state in the fleet after its session on this node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEnd {
     /// Another node owns the agent.
@@ -100,9 +100,9 @@ pub enum OwnershipAction {
     SettleClaim,
     /// Record the start of the session, and start sending offers and instructions.
     Begin(Fence),
-    /// Record that the agent has left.
+    /// Record in history that the agent has disconnected.
     RecordDisconnect(Fence, ReleaseReason),
-    /// Record that the log has ended the session.
+    /// Record in history that a log entry has ended the session.
     RecordEnd(Fence, SessionEnd),
     /// Propose the release of the session.
     Release(Fence, ReleaseReason),
@@ -110,7 +110,7 @@ pub enum OwnershipAction {
     ConnectionLost(ConnectionKey),
     /// Stop serving the socket, but keep it open: further traffic reveals a duplicate uid.
     Displace,
-    /// Stop serving the connection. A socket gets a new uid, and polls are forwarded.
+    /// Stop serving the connection. An agent on a socket gets a new uid; polls are forwarded to the owner.
     Dismiss(ConnectionKey),
     /// Remove the agent from its socket, so that it reconnects as a new agent.
     Detach,
@@ -244,7 +244,7 @@ impl Ownership {
         }
         self.settle_claim(actions);
         if std::mem::replace(&mut self.has_record, true) && grant.created {
-            // The record on which the session relied was deleted.
+            // The session assumed an existing record, but the claim created one, so the old record was deleted.
             actions.extend([Action::ResetBaseline, Action::RequestFullState]);
         }
         if grant.reported {

@@ -56,7 +56,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                         .then(|| state.session.poll_timeout())
                         .flatten()
                 });
-                // A pending push ends if its configuration is no longer assigned.
+                // If the configuration is no longer assigned, this timer ends any pending push.
                 server.schedule(*uid, deadline_ms);
                 agent.wake();
             }

@@ -6,9 +6,9 @@
 //! the record, so a reconnecting agent that repeats its state adds no events.
 //!
 //! Every event carries the fence of its session, a number that grows with each new owner. The fence is unknown while
-//! this node's claim of the agent is pending, so the newest report of each kind is held back. It is recorded after the
-//! start of the session, with its original time. If the agent disconnects first, held reports are dropped and its full
-//! state is requested later.
+//! this node's claim of the agent is pending, so the newest report of each kind is held back. Held reports are recorded
+//! after the start of the session, with their original times. If the agent disconnects first, they are dropped and the
+//! agent's full state is requested later.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
@@ -173,7 +173,7 @@ pub(super) fn record_disconnected(
     );
 }
 
-/// Records the end of the sessions that the retention task released because their owner was declared dead.
+/// Records a disconnect for each session that the retention task released because its owner was declared dead.
 ///
 /// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
 pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retention) {
@@ -367,8 +367,8 @@ fn hash_description(description: &Description, capabilities: u64) -> u64 {
     hasher.finish()
 }
 
-/// Hashes a status. The error is included only for a failure, because the fleet record still stores it after a later
-/// status.
+/// Hashes a status. The error is included only for a failure, because the fleet record keeps the old error after the
+/// status has changed.
 fn hash_status(config: &ConfigReport) -> u64 {
     let error = match config.status {
         ConfigStatus::Failed => &*config.error,

@@ -72,7 +72,7 @@ impl Registry {
         })
     }
 
-    /// Removes the agent if `is_idle` returns `true` under its lock.
+    /// Removes the agent if `is_idle` returns `true`. `is_idle` is called with the agent's lock held.
     pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&ConnectionState) -> bool) {
         let mut shard = self.shard(uid).write();
         let mark_if_idle = |state: &mut ConnectionState| {

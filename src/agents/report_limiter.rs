@@ -9,11 +9,11 @@ use super::budget::TokenBucket;
 /// The sustained number of updates per second and node.
 const UPDATES_PER_SECOND: u32 = 2_000;
 
-/// The sustained size of updates per second and node.
+/// The sustained number of bytes per second and node.
 const BYTES_PER_SECOND: u32 = 1024 * 1024;
 
 /// The time in which an empty reserve refills.
-const RESERVE_MS: u64 = 600_000;
+const RESERVE_REFILL_MS: u64 = 600_000;
 
 /// The time in which the reserve regains one update. The reserve holds 300 000 updates: three for each of 100 000
 /// agents.
@@ -45,7 +45,7 @@ impl ReportLimiter {
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
     pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
         self.is_within_rate(now_ms)
-            || may_burst && self.reserve_full_ms.saturating_sub(now_ms) < RESERVE_MS
+            || may_burst && self.reserve_full_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
     }
 
     fn is_within_rate(&mut self, now_ms: u64) -> bool {
@@ -93,7 +93,7 @@ mod tests {
         // A second later, the reserve has regained only 500 updates.
         assert_eq!(send_until_limited(&mut limiter, 100, 1_000, true), 2_500);
         assert_eq!(
-            send_until_limited(&mut limiter, 4096, 10 * RESERVE_MS, true),
+            send_until_limited(&mut limiter, 4096, 10 * RESERVE_REFILL_MS, true),
             256 + 18_750
         );
     }

@@ -31,8 +31,8 @@ struct PendingUpdate {
     /// A failure that a later status has replaced. It is proposed first, so that the fleet records
     /// it.
     failed: Option<ConfigReport>,
-    /// Bad health that was reported before an offer in `update`. It is proposed first, so that a rollout does not count
-    /// it as a failure of the offered configuration.
+    /// An unhealthy report that arrived before the offer recorded in `update`. It is proposed first, so that a rollout
+    /// does not count it as a failure of the offered configuration.
     unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
     due_ms: u64,
@@ -70,7 +70,7 @@ impl PendingReports {
         now_ms: u64,
     ) {
         // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
-        // its delay would never be measured.
+        // hide how long it has been waiting.
         let earliest_ms = self
             .pending
             .get(&uid)
@@ -94,7 +94,7 @@ impl PendingReports {
         let urgency = if failed.is_some() || turns_unhealthy(&update, record, last) {
             Urgency::Immediate
         } else if self.in_flight.contains_key(&uid) {
-            // The record is about to change, so an update that equals it may still be a change.
+            // An update is in flight, so one that matches the committed record may revert it and must be kept.
             urgency(&update, record).max(urgency(&update, None))
         } else {
             urgency(&update, record)
@@ -117,7 +117,7 @@ impl PendingReports {
         self.pending.insert(uid, Box::new(pending));
     }
 
-    /// Takes the update of the agent that has been due longest at `now_ms`.
+    /// Takes the update with the earliest due time, if it is due at `now_ms`.
     pub fn take_next_due(&mut self, now_ms: u64) -> Option<(InstanceUid, AgentUpdate)> {
         let (due_ms, uid) = *self.due.first()?;
         if due_ms > now_ms {
@@ -349,7 +349,8 @@ fn turns_unhealthy(
 /// Whether the update reports the recovery of an agent that was unhealthy before an offer. A rollout does not count
 /// such bad health as a failure.
 ///
-/// This is urgent: if the update waited, a new problem could be merged with it and would not be counted either.
+/// This is urgent: if the recovery waited, a new unhealthy report could overwrite it. The agent would then seem to have
+/// been unhealthy all along, and the rollout would miss the new failure.
 fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
     let health = record.health.as_ref().zip(update.health.as_ref());
     health.is_some_and(|(old, new)| old.precedes_offer && new.healthy)

@@ -48,7 +48,7 @@ pub struct AgentSettings {
     pub agents_per_token_max: Option<u32>,
 }
 
-/// The parts of an [`AgentServer`] that differ between a node, the simulator and tests.
+/// The parts of an [`AgentServer`] that differ between production, the simulator and tests.
 pub struct ServerParts {
     /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
@@ -119,7 +119,7 @@ pub struct AgentServer {
     /// Whether `aliases` may have entries. It is only written while `aliases` is locked, and lets most messages avoid
     /// that lock.
     pub has_aliases: AtomicBool,
-    /// Agent types that have a metric label.
+    /// Agent types that have their own label value in metrics.
     pub agent_types: AgentTypes,
     /// Open sockets by enrollment token.
     pub sockets: SocketsByToken,

@@ -1,8 +1,8 @@
 //! Reports agents that share an instance UID, both in the node's log and in the error message of a failed
 //! configuration.
 //!
-//! A common cause is a collector that connects directly to the server with its supervisor's uid. It then sends no
-//! health reports to the supervisor, which times out and reports the configuration as failed.
+//! A common cause is a collector that connects directly to the server with its supervisor's uid. The collector then
+//! sends no health reports to the supervisor, which times out and reports the configuration as failed.
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;

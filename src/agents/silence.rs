@@ -1,6 +1,6 @@
-//! Records in the replicated log when agents of this node stop sending heartbeats, and when they resume.
+//! Writes a log entry when an agent of this node stops sending heartbeats, and another when it resumes.
 //!
-//! Heartbeats never reach the log. Without these reports only the owner would know that an agent is stale.
+//! Heartbeats never reach the replicated log. Without these entries, only the owner would know that an agent is stale.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::server::AgentServer;
 use crate::cluster::origin;
 
-/// How often silent agents are checked.
+/// The interval between checks of the agents that are already recorded as silent.
 const TICK_MS: u64 = 250;
 /// How often all agents are checked, per heartbeat window.
 const SWEEPS_PER_WINDOW: u64 = 20;

@@ -28,7 +28,7 @@ pub enum Channel {
     Socket(ConnectionKey, Arc<SocketWakeup>),
     /// A poll that the agent sent directly to this node.
     Polling {
-        /// Whether the poll was forwarded to the owner, which did not answer.
+        /// Whether this node tried to forward the poll to the owner and got no answer.
         is_owner_unresponsive: bool,
     },
     /// A poll that another node has forwarded.

@@ -13,7 +13,8 @@ use super::server::AgentServer;
 /// The interval between sweeps.
 const PERIOD: Duration = Duration::from_secs(300);
 
-/// The minimum age of a deleted file. A younger file may belong to a report that is not committed yet.
+/// The age that a file must reach before it is deleted. A younger file may belong to a report that is not committed
+/// yet.
 const AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The maximum total size of a node's bodies. Above it, the oldest bodies are deleted, and are requested from their

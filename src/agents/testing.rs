@@ -263,7 +263,7 @@ impl TestNodes {
         self.renewal_tasks.lock()[number - 1] = spawn_renewals(self.node(number));
     }
 
-    /// Advances time, renewing only the other nodes, until node `number` is declared dead.
+    /// Advances time, renewing only the leases of the other nodes, until node `number` is declared dead.
     pub(crate) async fn expire_lease(&self, number: usize) {
         self.cut_off(number).await;
         let id = NodeId(number as u64);

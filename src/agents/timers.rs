@@ -23,7 +23,8 @@ const TICKS_PER_SWEEP: u32 = 20;
 /// Ticks between checks for agents without a description.
 const TICKS_PER_SECOND: u32 = 4;
 
-/// How long an instruction waits for its agent to reconnect if it is marked as sent but was not written to a socket.
+/// How long to wait for an agent to reconnect before abandoning instructions that are marked as sent but were never
+/// written to a socket.
 const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Runs the timers until `stop` is cancelled.
@@ -81,7 +82,7 @@ fn fire_due_timers(server: &AgentServer) {
 
 /// Sends the full state requests that the rate limiter deferred, as far as its budget allows.
 ///
-/// If requests were only sent in replies, agents with synchronized heartbeats would leave most of the budget unused.
+/// If requests were only sent in replies, synchronized heartbeats would leave the budget unused between their bursts.
 fn request_deferred_states(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     if !server.liveness.may_act(now_ms) {

@@ -40,7 +40,7 @@ pub(super) fn apply(
 
 fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, action: Action) {
     match action {
-        // A claim waits for the log, so it runs after the lock is released.
+        // A claim has to wait for a commit, so the caller starts it after releasing the agent's lock.
         Action::Claim => {}
         Action::SettleClaim => {
             let record = || server.consensus.view().fleet.agent_record(uid).cloned();
@@ -136,8 +136,8 @@ pub fn leave(
     drop_if_idle(server, agent.uid);
 }
 
-/// Removes an idle agent from the registry once its release is committed. An agent that reconnects earlier keeps its
-/// session state. The caller must not hold the agent's lock.
+/// Removes an idle agent from the registry once its release is committed. An agent that reconnects before then keeps
+/// its session state. The caller must not hold the agent's lock.
 pub(super) fn drop_if_idle(server: &AgentServer, uid: InstanceUid) {
     server.registry.remove_if(uid, |state| {
         if !(state.ownership.can_drop() && state.session.can_drop()) {

@@ -1,4 +1,4 @@
-//! Wakes a socket's task to push a message, ping, detach an agent, or close.
+//! Wakes a socket's task so that it pushes a message, sends a ping, detaches an agent, or closes the socket.
 //!
 //! Repeated wakeups for an agent are merged. The check for a wakeup is one atomic load, because it
 //! runs for every message.

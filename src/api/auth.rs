@@ -50,9 +50,9 @@ pub(crate) enum Credential {
     Session {
         /// Where the session is stored.
         scope: SessionScope,
-        /// The hash of its secret.
+        /// The hash of the session's secret.
         hash: [u8; 32],
-        /// The time until it expires.
+        /// The time until the session expires.
         left_ms: u64,
     },
     /// The headers of a trusted proxy.
@@ -137,7 +137,7 @@ fn authenticate_browser<B>(
     Ok(user)
 }
 
-/// Counts invalid credentials of a client. Fails with 429 if it has sent too many.
+/// Records a failed authentication attempt. Fails with 429 if the client has made too many.
 pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
     let counted = api
         .attempts

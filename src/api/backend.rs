@@ -44,11 +44,11 @@ pub trait Backend: Send + Sync + 'static {
         BTreeSet::new()
     }
 
-    /// Records that this node accepted a dispatch with a selector, so that its deliveries are
-    /// counted when they are created.
+    /// Records that this node accepted a dispatch with a selector, so that the dispatch's deliveries
+    /// are counted when they are created.
     fn dispatch_accepted(&self, _dispatch: DispatchId) {}
 
-    /// Asks the owners of these agents when they last saw them. Owners that time out are omitted.
+    /// Fetches the last-seen time of each agent from its owner. Agents whose owner times out are omitted.
     fn last_seen(
         &self,
         _owners: BTreeMap<NodeId, Vec<InstanceUid>>,
@@ -217,8 +217,8 @@ pub enum ClusterError {
 
 /// The reason why the outcome of a proposal could not be returned.
 ///
-/// Unlike the `ProposeError` of `ampora_raft`, whose encoding must not change, this type explains why there is no
-/// leader.
+/// This type also explains why there is no leader. The `ProposeError` of `ampora_raft` cannot be extended to do so,
+/// because its encoding must not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader and cannot reach one. Nothing changed.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Api;
 
-/// The age of the last scheduled backup, and its limit.
+/// The age of the last scheduled backup, and the maximum allowed age.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackupAge {
     /// The backup's age. Without a backup, this is the fleet's age, so that restarts do not hide a broken schedule.

@@ -39,8 +39,8 @@ impl FromRequestParts<Api> for RequestedUrl {
         };
         let authority = host(&parts.uri, &parts.headers).and_then(|host| host.parse().ok());
         Ok(RequestedUrl {
-            // `Origin` covers proxies that terminate TLS but do not set `X-Forwarded-Proto`. A client that forges it
-            // only restricts itself to HTTPS.
+            // `Origin` covers proxies that terminate TLS but do not set `X-Forwarded-Proto`. Forging `Origin` is
+            // harmless: the client only restricts itself to HTTPS.
             is_https: ingress.is_tls
                 || header_is_https("origin")
                 || (ingress.is_trusted_proxy && header_is_https("x-forwarded-proto")),

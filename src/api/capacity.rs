@@ -100,7 +100,7 @@ pub(crate) struct Capacity {
     incomplete: Vec<UnmeasuredNode>,
 }
 
-/// The usage of a resource. The numbers are null if it is not configured or cannot be measured.
+/// The usage of a resource. The numbers are null if the resource is not configured or cannot be measured.
 #[derive(Debug, Serialize, ToSchema)]
 struct CapacityItem {
     #[schema(example = "sessions")]

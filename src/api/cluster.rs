@@ -49,7 +49,7 @@ pub(crate) struct Cluster {
     /// The feature level that every node supports, as finalized after the last upgrade.
     feature_level: u16,
     last_log_index: u64,
-    /// Milliseconds since the responding node last had contact with the leader or, if it is the leader, with a quorum.
+    /// Milliseconds since the responding node last heard from the leader. On the leader, since it heard from a quorum.
     leader_contact_ms: Option<u64>,
     leader_id: Option<u64>,
     /// The ID of the responding node.
@@ -87,7 +87,7 @@ pub(crate) struct ClusterNode {
     held: bool,
     id: u64,
     /// The number of committed entries that the node lacks, according to the leader. If the leader
-    /// is unavailable, null for all but the responding node.
+    /// is unavailable, this is null for every node except the responding one.
     lag: Option<u64>,
     live: bool,
     name: Arc<str>,

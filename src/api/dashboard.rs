@@ -18,7 +18,7 @@ const SECURITY_POLICY: &str =
 /// First path segments that never belong to the dashboard.
 const RESERVED_SEGMENTS: [&str; 3] = ["api", "health", "metrics"];
 
-/// The names of files below this path contain a hash of their content.
+/// The path prefix of files whose name includes a hash of their content.
 const ASSETS: &str = "/assets/";
 
 const INDEX: &str = "/index.html";

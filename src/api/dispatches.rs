@@ -236,7 +236,7 @@ pub(crate) async fn create(
 
 /// Completes a dispatch that matches no agent, so that the response already shows it as done.
 ///
-/// The delivery task expands all other dispatches, and takes over if a proposal fails here.
+/// The delivery task expands all other dispatches. It also completes this one if a proposal fails here.
 async fn finish_if_unmatched(
     api: &Api,
     write: &WriteRequest,

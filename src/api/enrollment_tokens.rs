@@ -49,7 +49,7 @@ struct NewEnrollmentToken {
     labels: Option<BTreeMap<String, String>>,
 }
 
-/// A page of enrollment tokens, by id.
+/// A page of enrollment tokens, sorted by ID.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct EnrollmentTokenList {
     applied_index: u64,
@@ -124,7 +124,7 @@ pub(crate) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// `GET /enrollment-tokens`, by id.
+/// `GET /enrollment-tokens`: lists the tokens, sorted by ID.
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<TokenListQuery>,

@@ -74,7 +74,7 @@ impl WriteRequest {
     /// # Errors
     ///
     /// Returns 415 for another content type, 400 for invalid JSON, and 422 for a schema mismatch.
-    /// The last two include the position.
+    /// The 400 and 422 errors include the line and column.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         json(&self.headers, &self.body)
     }
@@ -130,7 +130,7 @@ fn media_type(headers: &HeaderMap) -> String {
         .unwrap_or_default()
 }
 
-/// Parses a body that the headers must declare as JSON.
+/// Parses a body as JSON. Fails unless `Content-Type` is a JSON media type.
 pub(super) fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Result<T, Problem> {
     let media = media_type(headers);
     if media != "application/json" && !media.ends_with("+json") {
@@ -205,7 +205,7 @@ impl WriteRequest {
                 method: parts.method.as_str(),
                 path: parts.uri.path(),
                 query: parts.uri.query().unwrap_or_default(),
-                user: &caller.token,
+                token_id: &caller.token,
                 body: &body,
             },
             api.backend.random(),
@@ -279,7 +279,7 @@ fn extension<T: Clone + Send + Sync + 'static>(parts: &Parts) -> Result<T, Probl
         .ok_or_else(|| Problem::new(Code::Internal, "the route is missing a middleware"))
 }
 
-/// Rejects a `Content-Encoding`. Bodies are not decoded, so the compressed bytes would be stored.
+/// Rejects any `Content-Encoding` but `identity`. Bodies are never decompressed, so they would be stored compressed.
 fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(header::CONTENT_ENCODING).iter();
     if codings.all(|coding| coding.as_bytes().eq_ignore_ascii_case(b"identity")) {

@@ -19,7 +19,7 @@ pub(crate) const CONSISTENT: &str = "consistent";
 pub(crate) const APPLIED_INDEX: HeaderName = HeaderName::from_static("ampora-applied-index");
 /// Milliseconds since the last contact with a leader that had a quorum; absent if there was none.
 pub(crate) const LEADER_CONTACT: HeaderName = HeaderName::from_static("ampora-leader-contact-ms");
-/// Present if no leader with a quorum is known, so that the response may be outdated.
+/// Present if no leader with a quorum is known, in which case the response may be outdated.
 pub(crate) const STALE: HeaderName = HeaderName::from_static("ampora-stale");
 
 /// Runs the handler of a read, and adds the freshness headers. With `consistent=true`, first waits until this node has
@@ -51,7 +51,7 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
     response
 }
 
-/// Returns the value of `consistent` and the URI without it, as handlers reject unknown parameters.
+/// Returns the value of `consistent` and the URI without that parameter, because handlers reject unknown parameters.
 fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     let query = uri.query().unwrap_or_default();
     let is_consistent = |part: &&str| part.split('=').next() == Some(CONSISTENT);

@@ -21,10 +21,10 @@ use crate::telemetry::names;
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
 const STRIDE: usize = 64;
 
-/// Counting may use at most `1 / TIME_DIVISOR` of the time.
+/// Computing the gauges may take at most `1 / TIME_DIVISOR` of the elapsed time.
 const TIME_DIVISOR: u64 = 10;
 
-/// The earliest boot time, in milliseconds, at which the gauges may be recomputed.
+/// Rate-limits the computation of gauges. Holds the time of the earliest next one, in milliseconds since boot.
 #[derive(Debug, Default)]
 pub(super) struct Sampler(tokio::sync::Mutex<u64>);
 
@@ -116,7 +116,7 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
-    // A quarantined version that was reverted or replaced no longer needs attention.
+    // Count only groups whose next version is quarantined. A reverted or replaced version needs no attention.
     let blocked_groups = fleet
         .groups(None)
         .filter(|group| fleet.is_next_quarantined(group));

@@ -16,7 +16,7 @@ const LOCALHOST: &str = "localhost";
 /// The host names that are allowed in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hosts {
-    /// Any name. The listener uses TLS, and browsers verify the name against its certificate.
+    /// Any name. This is safe if the listener uses TLS, because browsers verify the name against the certificate.
     Any,
     /// The listed names, in lower case.
     Named(Arc<BTreeSet<String>>),

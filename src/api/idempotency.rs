@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::problem::{Code, Problem};
 
-/// The header's name.
+/// The name of the request header that carries the key.
 pub const HEADER: &str = "idempotency-key";
 /// Maximum key length in bytes, as enforced by the fleet.
 pub(crate) const KEY_BYTES_MAX: usize = 128;
@@ -23,7 +23,7 @@ pub struct RequestFingerprint<'a> {
     /// The query, empty when there is none.
     pub query: &'a str,
     /// The caller's token ID. Keys are scoped to a token.
-    pub user: &'a str,
+    pub token_id: &'a str,
     /// The whole body.
     pub body: &'a [u8],
 }
@@ -43,7 +43,7 @@ pub fn idempotency(
         (None, _) => Arc::from(format!("made-{}", hex::encode(random))),
         (Some(value), None) => {
             let key = value.to_str().ok().filter(|key| is_valid_key(key));
-            scoped_key(request.user, key.ok_or_else(invalid_key_error)?)
+            scoped_key(request.token_id, key.ok_or_else(invalid_key_error)?)
         }
         (Some(_), Some(_)) => return Err(invalid_key_error()),
     };
@@ -86,7 +86,7 @@ fn digest(request: RequestFingerprint<'_>) -> [u8; 32] {
         request.method.as_bytes(),
         request.path.as_bytes(),
         request.query.as_bytes(),
-        request.user.as_bytes(),
+        request.token_id.as_bytes(),
         request.body,
     ])
 }
@@ -111,7 +111,7 @@ mod tests {
         method: "POST",
         path: "/a",
         query: "",
-        user: "5eb1",
+        token_id: "5eb1",
         body: b"x",
     };
 
@@ -126,9 +126,9 @@ mod tests {
     #[test]
     fn supplied_key_is_scoped_to_the_token_and_missing_key_is_generated() {
         let supplied = with_key("k 1").unwrap().key;
-        assert_eq!(supplied, scoped_key(REQUEST.user, "k 1"));
+        assert_eq!(supplied, scoped_key(REQUEST.token_id, "k 1"));
         assert_ne!(supplied, scoped_key("other", "k 1"));
-        assert_ne!(supplied, scoped_key(REQUEST.user, "k 2"));
+        assert_ne!(supplied, scoped_key(REQUEST.token_id, "k 2"));
         let generated = idempotency(&HeaderMap::new(), REQUEST, [7; 16]).unwrap();
         assert_eq!(&*generated.key, "made-07070707070707070707070707070707");
     }
@@ -165,7 +165,7 @@ mod tests {
                 ..REQUEST
             },
             RequestFingerprint {
-                user: "other",
+                token_id: "other",
                 ..REQUEST
             },
             RequestFingerprint {

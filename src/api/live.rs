@@ -19,7 +19,7 @@ use crate::tasks::Tasks;
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
-/// The state that a node derives from the fleet for operators.
+/// The in-memory state that a node derives from the fleet to answer API queries.
 pub(super) struct LiveState {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
     scans: Arc<Semaphore>,

@@ -86,9 +86,9 @@ pub struct Api {
     sampler: Arc<gauges::Sampler>,
     live: Arc<live::LiveState>,
     journal: Arc<Journal>,
-    /// Request bodies that are being received.
+    /// Limits the number of request bodies that are received at the same time.
     body_limiter: Arc<body_limiter::BodyLimiter>,
-    /// Sign-ins in progress, by the address of the client.
+    /// Limits the number of concurrent sign-ins per client address.
     sign_ins: Arc<body_limiter::BodyLimiter>,
     local_sessions: Arc<session::LocalSessions>,
     /// Rate-limits log lines about rejected requests.

@@ -129,7 +129,7 @@ impl PageRequest {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Decodes the key in a token. Returns `None` for the first page.
+    /// Returns the key after which the page starts, or `None` if there is no token.
     ///
     /// # Errors
     ///

@@ -5,8 +5,9 @@ use http::{HeaderMap, HeaderValue, header};
 
 use super::problem::{Code, Problem};
 
-/// Returns the expected revision: `Some(0)` if the resource must not exist, or `None` without a
-/// precondition. `current` is the revision of the resource, if it exists.
+/// Returns the revision that the resource must have, or `None` if the request has no precondition.
+///
+/// `Some(0)` means that the resource must not exist. `current` is the revision of the resource, if it exists.
 ///
 /// # Errors
 ///

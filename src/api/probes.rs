@@ -122,7 +122,7 @@ fn health(api: &Api, request: &Request) -> NodeHealth {
     health
 }
 
-/// The text that precedes the database address in the reason for a subsystem's status.
+/// The text that precedes the database address in a subsystem's `reason`.
 const ADDRESS_PREFIX: &str = "Postgres at ";
 
 /// Removes the database address and quoted names, such as user names, from a reason.

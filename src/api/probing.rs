@@ -1,5 +1,5 @@
 //! Prevents callers with the viewer role from guessing redacted values. Selectors are matched against unredacted
-//! records, so their results could reveal secrets.
+//! records, so the set of matching agents could reveal secrets.
 //!
 //! A glob such as `url=~'*:a*'` would reveal a password character by character, even though the
 //! name of the label is harmless.

@@ -185,8 +185,7 @@ codes! {
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
     /// The selector of a group uses a key that is reserved for filters, such as `state`. Write `reported.KEY` or
-    /// `server.KEY` for a label
-    /// of that name.
+    /// `server.KEY` for a label of that name.
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
@@ -398,7 +397,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Returns the code for an error status that the framework produced without a problem.
+/// Returns the code for an error response that the framework produced, which carries no [`Problem`].
 #[must_use]
 pub fn code_of_status(status: StatusCode) -> Code {
     match status {

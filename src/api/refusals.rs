@@ -15,7 +15,7 @@ const REASONS: [(StatusCode, &str); 5] = [
     (StatusCode::SERVICE_UNAVAILABLE, "overload"),
 ];
 
-/// Registers the counters, so that they are exported from zero.
+/// Registers the counters, so that they are exported as 0 before the first rejection.
 pub(super) fn describe() {
     for (_, reason) in REASONS {
         metrics::counter!(names::ADMIN_REFUSED, "reason" => reason).absolute(0);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_outcome_is_reported_as_possibly_effective() {
+    fn a_proposal_with_an_unknown_outcome_may_have_taken_effect() {
         let problem = Problem::from(ProposeError::OutcomeUnknown);
         assert_eq!(problem.code().may_have_taken_effect(), "unknown");
         let problem = Problem::from(ProposeError::Unavailable("no quorum".to_owned()));

@@ -18,7 +18,7 @@ use super::refusals;
 
 /// The header that carries the request ID.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Maximum length of a client-supplied request ID, which is stored in each log entry.
+/// Maximum length of a client-supplied request ID, which is stored in every Raft log entry that the request creates.
 const REQUEST_ID_MAX: usize = 64;
 
 /// A response extension that tells the listener that the caller had a valid token.
@@ -67,7 +67,7 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
             )
         };
     }
-    // Reads are frequent and change nothing.
+    // Reads are frequent and change nothing, so log them at debug level.
     if method.is_safe() && !status.is_server_error() {
         log_request!(debug);
     } else {

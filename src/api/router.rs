@@ -346,7 +346,7 @@ pub fn admin(api: Api) -> Router {
     assemble(api, routes())
 }
 
-/// Builds the routers of the admin listener and of `metrics.listen`, which takes over the probes and metrics.
+/// Builds the routers of the admin listener and of `metrics.listen`. Only the latter serves probes and metrics.
 pub fn admin_and_metrics(api: Api) -> (Router, Router) {
     let moved = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
     let probes = probe_routes();

@@ -239,7 +239,7 @@ async fn viewers_cannot_probe_redacted_values_with_previews_or_checks() {
 }
 
 #[tokio::test]
-async fn a_placeholder_is_rejected_where_the_newest_version_has_a_secret() {
+async fn an_upload_cannot_replace_a_secret_with_the_redaction_placeholder() {
     let (app, _) = app().await;
     for (name, value, status) in [
         ("a", SECRET, 201),

@@ -156,7 +156,7 @@ impl BusyGuard {
         Self(slot)
     }
 
-    /// Keeps the protection until an event stream ends. Streams would otherwise look like the longest idle connections.
+    /// Holds the guard until an event stream ends. Otherwise its connection would look idle and be evicted first.
     fn extend_for_stream(self, response: Response) -> Response {
         if response
             .headers()

@@ -17,7 +17,7 @@ pub struct Settings {
     pub agents_enroll: bool,
     /// `dispatch.ownership_ttl_seconds`.
     pub ownership_ttl_ms: u64,
-    /// The age at which the last backup counts as old; `None` if no backups are scheduled.
+    /// The age at which the last backup is considered too old; `None` if no backups are scheduled.
     pub backup_age_max: Option<Duration>,
     /// `cluster.voters`.
     pub voters_max: u32,

@@ -110,7 +110,7 @@ pub(crate) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// `GET /tokens`, by id.
+/// `GET /tokens`: lists tokens, sorted by ID.
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<TokenListQuery>,
@@ -132,7 +132,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// Decodes the ID after which a page starts.
+/// Decodes a continuation token into the ID after which the page starts.
 pub(crate) fn after(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
     page.after(token)?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
@@ -195,7 +195,7 @@ pub(super) fn generate_secret(api: &Api) -> (String, Arc<str>) {
     (secrets::text(random), id[..16].into())
 }
 
-/// The expiry of a token, on the cluster's replicated clock (`at_ms`) for enforcement, and in wall time for display.
+/// The expiry of a token. `at_ms` is in deadline time and is enforced; `wall_ms` is in wall time and is only displayed.
 pub(super) struct TokenExpiry {
     pub(super) at_ms: Option<u64>,
     pub(super) wall_ms: Option<u64>,

@@ -15,7 +15,7 @@ use super::simulate::SimulateCommand;
     version,
     propagate_version = true,
     max_term_width = 100,
-    // These options may precede the subcommand, but not every subcommand accepts them.
+    // The connection options may precede the subcommand, but not every subcommand accepts them.
     mut_args(|arg| arg.global(false)),
     after_help = "Start with `ampora serve`; in another terminal of the same machine: `ampora status`."
 )]
@@ -45,7 +45,7 @@ pub fn command() -> clap::Command {
                 "region" => arg.hide(!crosses_regions),
                 _ => arg,
             });
-            // `backup restore` needs these options to choose the data directory.
+            // `backup restore` needs the connection options to choose the data directory, so they stay visible.
             if is_client && command.get_name() != "backup" {
                 hide_connection_options(command)
             } else {

@@ -5,7 +5,7 @@ use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit, umask},
 };
 
-/// File descriptors reserved for the store, listeners and bodies.
+/// File descriptors reserved for the store, listeners and the files of large reports and configurations.
 const RESERVED_FILES: u64 = 1024;
 
 /// Sets the umask so that only the owner can access new files.
@@ -13,8 +13,8 @@ pub(super) fn restrict_umask() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// Raises the open-file limit to fit `connections`. Returns `None` on success, and otherwise the number of connections
-/// that do fit.
+/// Raises the open-file limit to fit `connections`. Returns `None` on success. If the limit cannot be raised far
+/// enough, returns the number of connections that fit.
 pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
     let required = u64::from(connections) + RESERVED_FILES;
     let limit = getrlimit(Resource::Nofile);

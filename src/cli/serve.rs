@@ -48,7 +48,7 @@ pub(super) fn serve(
 }
 
 /// Lowers the connection limit to fit the open-file limit, so that excess agents are told to retry.
-/// Warns only if the limit was configured or becomes very low.
+/// Warns only if the connection limit differs from the default or becomes very low.
 fn limit_connections(connections: &mut u32) {
     let configured = *connections;
     let Some(possible) = files::raise_open_file_limit(configured) else {

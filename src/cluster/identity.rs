@@ -1,5 +1,5 @@
-//! Reads and writes the files that identify a node. `identity.json` stores its ID and cluster, and `node.json` stores
-//! its addresses while it runs. Neither is part of the Raft log.
+//! Reads and writes the files that identify a node. `identity.json` stores the node ID and cluster ID, and `node.json`
+//! stores the addresses of the running node. Neither is part of the Raft log.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Joins a cluster as a new node. It tries the members listed in a join token in turn.
+//! Joins a cluster as a new node, by trying each member that the join token lists.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::cluster::peer::{
 /// The timeout per member, long enough for an election and a commit.
 pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The initial backoff, which gives members time to apply a new token. It doubles with each
+/// The initial backoff, which gives a new token time to replicate to the members. The backoff doubles with each
 /// attempt.
 const BACKOFF_INITIAL: Duration = Duration::from_secs(1);
 
@@ -63,7 +63,7 @@ pub enum JoinError {
         /// Whether at least one failure may be temporary.
         is_temporary: bool,
     },
-    /// A member listed in the token rejected it in the handshake.
+    /// A member rejected the token in the handshake.
     #[error(
         "the cluster does not know this join token: it was revoked, has expired, or is wrong; \
          create a new one with `ampora cluster join-token` ({text})"
@@ -102,8 +102,8 @@ pub struct JoiningNode {
 
 /// Requests to join the cluster, trying `first_address` before the addresses in the token.
 ///
-/// Temporary failures are retried for `retry_for`. An unknown token is retried once, because members
-/// may not have applied it yet.
+/// Temporary failures are retried for `retry_for`. If the token is unknown, the request is retried once, because the
+/// token may not have replicated to all members yet.
 ///
 /// # Errors
 /// Fails if no member is reachable or the cluster refuses.
@@ -201,7 +201,7 @@ async fn try_members(
         if failures.iter().any(|failure| failure.address == address) {
             continue;
         }
-        // Check that the node belongs to the token's cluster first, because a join request changes that cluster.
+        // First check that the contacted node is in the token's cluster, to avoid joining the wrong cluster.
         let response = hello_at(
             address,
             &token.keys,

@@ -33,8 +33,8 @@ const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 struct MembershipTracker {
     /// The voters at the previous check.
     voters: BTreeSet<NodeId>,
-    /// The demoted nodes. This set is used only below `MEMBERS_LEVEL`, where the replicated state cannot store them. It
-    /// is lost when the leader changes.
+    /// The demoted nodes. Used only at feature levels below `MEMBERS_LEVEL`, where the replicated state cannot store
+    /// demotions. This set is lost when the leader changes.
     demoted: BTreeSet<NodeId>,
     /// The number of checks for which each removed node has remained a learner.
     leaving_checks: BTreeMap<NodeId, u32>,
@@ -52,7 +52,7 @@ impl MembershipTracker {
         self.voters = status.voters.iter().copied().collect();
     }
 
-    /// Counts one check for a removed node. Returns whether the node has had enough time to receive its removal.
+    /// Counts one check for a removed node. Returns whether the node has had enough time to learn of its removal.
     fn count_leaving_check(&mut self, node: NodeId, lag: Option<u64>) -> bool {
         let checks = self.leaving_checks.entry(node).or_default();
         *checks += 1;

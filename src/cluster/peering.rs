@@ -1,5 +1,5 @@
-//! Manages this node's key, its listener for other nodes, and its address book. The address book follows the peer
-//! records in the fleet, which is the cluster's replicated state.
+//! Manages this node's key, its listener for other nodes, and its address book. The address book mirrors the peer
+//! records in the fleet (the cluster's replicated state).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -320,9 +320,9 @@ impl Peering {
         drop(update.await);
     }
 
-    /// Returns this node and the members whose addresses have changed since it started.
+    /// Returns the address of this node, and every member address that has changed since this node started.
     ///
-    /// This includes changes that the fleet has recorded, because the caller may not receive the log.
+    /// This includes changes that the fleet has recorded, because the requesting peer may be cut off from the log.
     pub async fn changed_addresses(&self, node: NodeId) -> Vec<MemberAddress> {
         let own = self.own_peer(node).await.map(|own| MemberAddress {
             node,

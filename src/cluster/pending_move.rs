@@ -20,7 +20,7 @@ use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash,
 /// The file that holds a pending move.
 const MOVE_FILE: &str = "moving.json";
 
-/// The files of the old cluster. The key stays, because it identifies the node in the new cluster.
+/// The files of the old cluster. The node's key is not archived, because it identifies the node in the new cluster.
 const OLD_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
 
 /// An error in completing a move.
@@ -107,8 +107,8 @@ impl PendingMove {
         }
         for name in OLD_FILES {
             let (from, to) = (data_dir.join(name), archive_dir.join(name));
-            // If the target exists, an interrupted attempt has already moved it, and the source belongs to the new
-            // cluster.
+            // If the target exists, an interrupted attempt has already archived the old file, and any file at `from`
+            // belongs to the new cluster.
             if !to.try_exists()? && from.try_exists()? {
                 std::fs::rename(from, to)?;
             }
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_half_way_is_finished_by_the_next_start() {
+    fn an_interrupted_move_is_finished_at_the_next_start() {
         let dir = standalone_dir();
         PendingMove::new(&joined(), &newcomer(), 5)
             .save(dir.path())

@@ -1,7 +1,7 @@
 //! Plans the leader's next membership change from the current state.
 //!
-//! A new node starts as a learner. It is promoted when it has caught up and the number of voters
-//! stays odd.
+//! A new node starts as a learner. It is promoted once it has caught up, but only if the resulting number of voters is
+//! odd.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub const CAUGHT_UP_LAG: u64 = 1_000;
 /// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipView {
-    /// The current voters and live nodes.
+    /// The current voters, and the nodes that are live.
     pub current: Voters,
     /// The current learners.
     pub learners: BTreeSet<NodeId>,
@@ -52,7 +52,8 @@ pub fn next_change(members: &MembershipView) -> Option<MembershipChange> {
     if let Some(joined) = members.peers.iter().find(|node| !is_member(node)) {
         return Some(MembershipChange::AddLearner(*joined));
     }
-    // A standalone node has no peer records until it creates a join token, so an empty set implies no removal.
+    // A standalone node has no peer records until it creates a join token, so an empty set does not mean that
+    // nodes were removed.
     if !members.peers.is_empty()
         && let Some(removed) = members
             .learners

@@ -14,7 +14,7 @@ pub struct Voters {
     pub live: BTreeSet<NodeId>,
 }
 
-/// The reason why a change is refused. The message includes the numbers of voters that led to the refusal.
+/// The reason why a change is refused. The message includes the relevant voter counts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
     /// No voter would be left.
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn no_change_that_is_allowed_leaves_less_than_a_majority() {
+    fn a_removal_is_allowed_exactly_if_there_is_a_quorum_before_and_after() {
         // Try every set of up to five voters, every live subset, and every voter to remove.
         for voter_mask in 1u32..32 {
             for live in 0u32..32 {

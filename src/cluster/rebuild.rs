@@ -25,7 +25,7 @@ const CATCHING_UP_FILE: &str = "catching-up.json";
 /// The directory that holds the Raft log and the replicated state.
 const STORE_DIR: &str = "store";
 
-/// The name prefix of a store that was set aside. Only the latest is kept, because the cluster has
+/// The name prefix of a store that was set aside. Only the latest such store is kept, because the other members have
 /// the data.
 const ASIDE_PREFIX: &str = "set-aside-store-";
 
@@ -135,7 +135,7 @@ pub async fn leave_membership(
     std::fs::File::open(data_dir)?.sync_all()
 }
 
-/// Returns `true` from [`schedule`] until [`finish`], even across restarts. Also returns `true` if the marker files
+/// Returns `true` between [`schedule`] and [`finish`], even across restarts. Also returns `true` if the marker files
 /// cannot be checked.
 pub fn is_unfinished(data_dir: &Path) -> bool {
     let exists = |name| data_dir.join(name).try_exists().unwrap_or(true);

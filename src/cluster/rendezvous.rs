@@ -1,7 +1,7 @@
 //! Finds members whose addresses have changed.
 //!
-//! A node without a quorum announces its own address to each member, at the last known address and at `cluster.join`.
-//! Members are identified by their keys, not by addresses.
+//! A node without a quorum announces its own address to each member's last known address and to the addresses in
+//! `cluster.join`. Members are identified by their keys, not by addresses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -69,7 +69,7 @@ pub trait Directory {
 pub enum Contact {
     /// A member at its last known address.
     Member(NodeId),
-    /// Any other member that listens at this address.
+    /// Whichever other member listens at this address.
     Address(Arc<str>),
 }
 
@@ -152,7 +152,8 @@ pub async fn discover_peers(
 /// Copies peer addresses from the fleet into the address book. Runs until the future is dropped.
 ///
 /// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum,
-/// but cannot finish starting without calling the leader, and [`Peering::drive`] only runs once startup has finished.
+/// but it must call the leader to finish starting. [`Peering::drive`] cannot supply the address, because it only runs
+/// after startup.
 pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
     let mut last_addresses = peering.addresses();
     loop {

@@ -1,7 +1,7 @@
 //! Checks that a restarting member can safely resume with its Raft log.
 //!
-//! It cannot if another process uses its identity, or if it has lost entries that it had acknowledged. Both happen when
-//! disks are copied or restored.
+//! Resuming is unsafe if another process uses the member's identity, or if the member has lost entries that it had
+//! acknowledged. Both happen when disks are copied or restored.
 
 use std::io;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// If no member responds within this time, the whole cluster is assumed to be starting.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time for which a node that has lost entries waits for a leader. Without a leader, the cluster may need this
-/// node's vote, because all nodes were restored or too many have failed.
+/// The time for which a node that has lost entries waits for a leader. If none appears, the node resumes anyway: the
+/// cluster may need its vote, because all nodes were restored or too many have failed.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout for probing this node's own address for a duplicate process.
@@ -38,7 +38,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The interval between checks of this node's lease when the probe for a duplicate process is inconclusive.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The number of lease checks, enough to outlast a lease that is not renewed.
+/// The maximum number of lease checks. They take long enough for a lease to expire if it is not renewed.
 const LEASE_CHECKS: u32 = 40;
 
 /// The number of lease renewals that prove that a duplicate process exists. A single renewal is not enough, because it

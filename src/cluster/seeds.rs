@@ -53,7 +53,7 @@ impl From<Hello> for SeedState {
     }
 }
 
-/// The next step of an empty node.
+/// The next step of a node with an empty data directory.
 #[derive(Debug, PartialEq, Eq)]
 enum Step<'a> {
     /// Create a new cluster.
@@ -204,7 +204,7 @@ pub async fn prepare_admission(
             "a member was removed, because an empty node has its address"
         );
     }
-    // No key has this hash, so only the caller can redeem the token.
+    // The hash is random and matches no key, so no peer can authenticate with this token. Only the caller redeems it.
     let hash = entropy::bytes();
     let token = JoinToken {
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_of_empty_seeds_founds_a_cluster() {
+    fn only_the_first_seed_founds_a_cluster_if_all_are_empty() {
         let empty = [("b", Empty), ("c", Empty)];
         assert_eq!(next_step(true, &[]), Step::FoundCluster);
         assert_eq!(next_step(true, &empty), Step::FoundCluster);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_joined_unless_there_are_two() {
+    fn a_node_joins_only_if_the_seeds_report_a_single_cluster() {
         let one_cluster = [
             ("b", Unknown(String::new())),
             ("c", Member(7)),

@@ -4,9 +4,9 @@
 //! majority of their old cluster, so having a quorum does not rule out a recovery. The survivor keeps its key and
 //! answers them with a removal notice that names the new cluster.
 //!
-//! Before it starts, a member asks all peers for such a notice. Afterwards it asks the peers that are not live, or all
-//! peers while it has no quorum. It stores the notice, so that it refuses to start even while the survivor is
-//! unreachable.
+//! Before it starts, a member asks all peers for such a notice. While running, it asks the peers that are not live,
+//! or all peers if it has no quorum. The member stores any notice that it receives, so that later starts fail even if
+//! the survivor is unreachable.
 
 use std::path::Path;
 use std::time::Duration;

@@ -13,7 +13,7 @@ use crate::cluster::peer::Peers;
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A loss is logged after this time, which is longer than an election.
+/// The time without a quorum after which the loss is logged. It is longer than an election takes.
 const LOG_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// An event to log.

@@ -59,7 +59,7 @@ pub struct Finding {
     pub message: String,
     /// The location in the source files.
     pub location: SourceRange,
-    /// The setting, as collectors write it: `service::pipelines::traces`.
+    /// The path of the setting in the collector's notation, such as `service::pipelines::traces`.
     pub path: String,
 }
 
@@ -150,7 +150,7 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     report
 }
 
-/// Finds the references to variables that a group does not have.
+/// Finds references to variables that the group does not define.
 pub fn undefined_variables<'a>(
     files: &'a Files,
     group: &'a str,
@@ -276,7 +276,7 @@ service:
     }
 
     #[test]
-    fn invalid_file_is_an_error_and_skips_other_checks() {
+    fn an_invalid_file_is_an_error_and_other_checks_are_skipped() {
         let report = check_files(&[("a", PIPELINES), ("b", "receivers: [\n")]);
         let [finding] = &report.findings[..] else {
             panic!("{report:?}");

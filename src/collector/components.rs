@@ -62,7 +62,7 @@ pub struct Component {
 }
 
 impl Component {
-    /// Extracts the type from an ID such as `otlp/2`. Returns `None` if it is not a literal name.
+    /// Extracts the type from an ID such as `otlp/2`. Returns `None` if the type is not a literal name.
     #[must_use]
     pub fn of(kind: ComponentKind, id: &str) -> Option<Self> {
         let name = id.split(['/', ':']).next().unwrap_or(id).trim();
@@ -88,8 +88,8 @@ impl Component {
 
 /// Normalizes a type name for comparison.
 ///
-/// Collectors are renaming components to snake case and keep the old names as aliases, which they do not report:
-/// `otlphttp` is `otlp_http`, and the exporter `otlp` is `otlp_grpc`.
+/// Newer collectors name components in snake case. They accept the old names as aliases, but report only the new ones:
+/// `otlphttp` is reported as `otlp_http`, and the exporter `otlp` as `otlp_grpc`.
 pub(super) fn normalized(name: &str) -> String {
     let compact = name.replace('_', "").to_ascii_lowercase();
     if compact == "otlpgrpc" {

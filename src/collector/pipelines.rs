@@ -1,5 +1,5 @@
 //! Checks that pipelines use defined components and have receivers and exporters, and that
-//! connectors are used on both sides.
+//! each connector is used both as an exporter and as a receiver.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::check::{CheckReport, FINDINGS_MAX, Finding, Pipeline, Severity};
 use super::components::ComponentKind;
 use super::tree::{YamlNode, YamlValue};
 
-/// The extension that a supervisor adds to every configuration, so that it may be used without a definition.
+/// The extension that a supervisor adds to every configuration. It can therefore be used without a definition.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
 /// Maximum length of a pipeline name in a finding. Many findings can repeat the name.

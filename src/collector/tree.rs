@@ -53,7 +53,7 @@ pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
     }
 }
 
-/// Parses the value that starts with an event, if any. The nesting depth has already been checked.
+/// Parses a value, or returns `None` if `event` does not start one. The nesting depth has already been checked.
 fn parse_node<'a>(
     (event, span): (Event<'a>, Span),
     file: usize,
@@ -134,7 +134,7 @@ impl YamlNode {
         entries.find_map(|(name, value)| (name.text() == Some(key)).then_some(value))
     }
 
-    /// Returns the entries of a map, or none for other values.
+    /// Returns the entries of a map, or an empty slice for other values.
     pub(super) fn entries(&self) -> &[(YamlNode, YamlNode)] {
         match &self.value {
             YamlValue::Map(entries) => entries,

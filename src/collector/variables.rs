@@ -32,7 +32,7 @@ pub enum VariableError {
     /// The value could change the structure of a file.
     #[error("the value of {0} contains a line break or another control character")]
     Control(String),
-    /// The variables of this chain refer to each other.
+    /// The listed variables form a cycle of references.
     #[error("a variable refers to itself: {}", .0.join(" -> "))]
     Cycle(Vec<String>),
     /// The first variable refers to the second, which does not exist.
@@ -54,7 +54,7 @@ type Resolved<'a> = BTreeMap<&'a str, Vec<u8>>;
 
 /// Returns the position and name of each reference.
 ///
-/// The name may be invalid, so that a typo is reported as a missing variable instead of reaching agents.
+/// Invalid names are returned too, so that a typo is reported as a missing variable instead of reaching agents.
 pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
     let mut offset = 0;
     std::iter::from_fn(move || {
@@ -167,7 +167,8 @@ fn resolve_one<'a>(
     Ok(())
 }
 
-/// Replaces references, which must all be resolved. Returns `None` as soon as the result exceeds `bytes_max`.
+/// Replaces references with their values, which must all be in `resolved`. Returns `None` as soon as the result exceeds
+/// `bytes_max`.
 fn replace(text: &[u8], resolved: &Resolved<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     let (mut result, mut copied_up_to) = (Vec::new(), 0);
     for (range, name) in references(text) {

@@ -152,10 +152,10 @@ mod tests {
     fn keys_have_locations() {
         let tree = parse(Path::new("a"), "# head\nopamp:\n  listen: 127.0.0.1:1\n").unwrap();
         let Tree::Mapping(sections) = tree else {
-            panic!("a mapping")
+            panic!("expected a mapping")
         };
         let Tree::Mapping(keys) = &sections[0].1 else {
-            panic!("a mapping")
+            panic!("expected a mapping")
         };
         let location = keys[0].0.referenced;
         assert_eq!((location.line(), location.column()), (3, 3));
@@ -165,7 +165,7 @@ mod tests {
     fn off_is_not_a_boolean() {
         let tree = parse(Path::new("a"), "level: off\n").unwrap();
         let Tree::Mapping(keys) = tree else {
-            panic!("a mapping")
+            panic!("expected a mapping")
         };
         assert!(matches!(&keys[0].1, Tree::Scalar(text) if text == "off"));
     }

@@ -211,8 +211,8 @@ impl Layer {
         }
     }
 
-    /// Reports keys that are set in two spellings, and secrets that are set both directly and by
-    /// file.
+    /// Reports keys that are set in two spellings, and secrets that are set both directly and through their
+    /// `…_file` key.
     fn reject_duplicates(&mut self, allow_repeats: bool) {
         let mut seen: BTreeMap<&str, &Setting> = BTreeMap::new();
         let set = self

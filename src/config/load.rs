@@ -97,7 +97,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
 
 /// Returns the file that was given explicitly, or else the first default file that exists.
 fn find_file(sources: &Sources) -> Option<PathBuf> {
-    let explicit_path = || {
+    let path_from_env = || {
         sources
             .environment
             .get("AMPORA_CONFIG")
@@ -106,7 +106,7 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
     let explicit_file = sources
         .file
         .clone()
-        .or_else(|| explicit_path().map(PathBuf::from));
+        .or_else(|| path_from_env().map(PathBuf::from));
     explicit_file.or_else(|| {
         let exists = |path: &&PathBuf| path.try_exists().unwrap_or(true);
         sources.default_files.iter().find(exists).cloned()

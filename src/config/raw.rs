@@ -160,7 +160,7 @@ impl RawValue {
     }
 }
 
-/// Reads a text file of at most `bytes_max` bytes. Counts the bytes read, because pipes and devices
+/// Reads a text file of at most `bytes_max` bytes. The limit is enforced while reading, because pipes and devices
 /// report a size of zero.
 pub(super) fn read_bounded(path: &Path, bytes_max: u64) -> Result<String, String> {
     let read_error = |error: std::io::Error| format!("cannot read {}: {error}", path.display());

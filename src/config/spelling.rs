@@ -257,7 +257,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
             }
             row.push(best);
         }
-        // A transposition can still continue from the previous row.
+        // Include the previous row, because a transposition skips the current one.
         let least = row.iter().chain(&last).min().copied();
         if least.is_some_and(|least| least >= limit) {
             return None;
@@ -381,7 +381,7 @@ mod tests {
                 "{input}"
             );
         }
-        // Kubernetes sets such variables in every pod next to a service named `ampora`.
+        // Kubernetes sets such variables in every pod if the namespace has a service named `ampora`.
         for other in [
             "AMPORA_SERVICE_HOST",
             "AMPORA_SERVICE_PORT",

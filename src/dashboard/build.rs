@@ -1,4 +1,4 @@
-//! Builds `web/` with npm and lists the result for `lib.rs`. Nothing is written to the source tree.
+//! Builds `web/` with npm and generates the file list for `lib.rs`. Nothing is written to the source tree.
 //!
 //! All builds in one target directory share the installed packages and the result, keyed by the hash of their
 //! inputs. `AMPORA_DASHBOARD=skip` builds without the dashboard; `AMPORA_DASHBOARD=require` fails without Node.js.

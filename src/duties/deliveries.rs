@@ -1,6 +1,6 @@
 //! The `deliveries` duty: advances dispatches (operators' instructions to agents) and their deliveries (one per agent).
 //!
-//! It runs on the node that holds the lease of that name. It creates the deliveries of dispatches that have a selector,
+//! It runs on the node that holds the `deliveries` lease. It creates the deliveries of dispatches that have a selector,
 //! expires overdue deliveries, and finishes deliveries whose sending node has failed.
 
 mod bulk;
@@ -89,7 +89,7 @@ async fn expire(lease: &LeaseGuard) {
     }
 }
 
-/// Finishes deliveries whose sending node has died or registered again since it sent them. Returns `false` on failure.
+/// Finishes sent deliveries whose sending node has since died or started a new epoch. Returns `false` on failure.
 ///
 /// A restart has an unknown outcome and is never resent. The outcome of a configuration push is inferred from the
 /// agent's last report.

@@ -80,7 +80,7 @@ struct ExportPosition {
     lineage: Option<u128>,
     /// The sequence number of the last exported audit record; `None` until it is loaded.
     audit: Option<u64>,
-    /// The last audit record that was counted as deleted before it could be exported.
+    /// The sequence number up to which audit records deleted before their export have been counted as dropped.
     last_dropped_seq: u64,
     deliveries: Option<ExportedDeliveries>,
 }
@@ -113,7 +113,7 @@ async fn export_pending(
 /// Returns the lineage under which to write rows.
 ///
 /// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
-/// it, which means that an older disk was restored.
+/// the fleet's copy. Either means that an older disk was restored.
 async fn resolve_lineage(
     lease: &LeaseGuard,
     postgres: &PostgresHandle,

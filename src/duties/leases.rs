@@ -32,8 +32,7 @@ const LEASES_LEVEL: u16 = 2;
 pub const BACKUP: &str = "backup";
 /// The lease for advancing rollouts.
 pub const ROLLOUT: &str = "rollout";
-/// The lease for expanding dispatches, and for expiring and finishing deliveries that no owner
-/// handles.
+/// The lease for expanding dispatches, expiring overdue deliveries and finishing those of failed nodes.
 pub const DELIVERIES: &str = "deliveries";
 /// The lease for removing expired data from the fleet.
 pub const RETENTION: &str = "retention";
@@ -235,7 +234,7 @@ fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     if view.fleet.is_lease_held(lease) {
         return is_own && lease.epoch == epoch;
     }
-    // The lock delay does not apply to this node's own earlier epoch.
+    // The lock delay does not apply if this node held the lease itself, in an earlier epoch.
     is_own || server.consensus.fleet_time_ms() >= lease.not_before_ms
 }
 

@@ -72,7 +72,7 @@ pub enum DisconnectReason {
     Moved,
     /// An operator deleted the agent's record.
     Forgotten,
-    /// The given node, which served the agent, died, and the agent has not reconnected.
+    /// The node that served the agent died, and the agent has not reconnected. Contains the ID of that node.
     OwnerDied(NodeId),
 }
 

@@ -19,8 +19,8 @@ const EVENTS_MAX: usize = 16_384;
 /// The maximum size of all queued events.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The maximum size of the events that are held outside the queue until this node's ownership of their agent is
-/// confirmed.
+/// The maximum total size of events held outside the queue. An event is held there until this node is confirmed as the
+/// owner of its agent.
 const RESERVED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The overhead of an event, in addition to its payload.
@@ -107,8 +107,8 @@ impl HistoryQueue {
         drop_reason.count(1);
     }
 
-    /// Reserves memory for an event that is queued later. At the limit, counts it as dropped and
-    /// returns `None`.
+    /// Reserves memory for an event that will be queued later. If that would exceed the limit, counts the event as
+    /// dropped and returns `None`.
     pub fn reserve(&self, event: &AgentEvent) -> Option<EventReservation> {
         let shared = self.0.as_ref()?;
         let bytes = memory_size(event);

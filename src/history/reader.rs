@@ -49,10 +49,10 @@ pub enum HistoryError {
     Unsupported(String),
 }
 
-/// The timeout for other nodes when their spools hold the only copy of history.
+/// The timeout for querying another node if Postgres is not used. That node then has the only copy of its history.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The timeout for other nodes when their spools only hold events not yet exported.
+/// The timeout for querying another node if Postgres is used. That node then contributes only events not yet exported.
 const PEER_TIMEOUT_WITH_POSTGRES: Duration = Duration::from_millis(300);
 
 /// The timeout for Postgres.

@@ -1,7 +1,7 @@
 //! The thread that appends queued events to the spool (the node's history files). Events are written in groups that
 //! share one flush.
 //!
-//! It stops once the queue is closed and drained. If the spool fails, the affected events are
+//! The writer stops once the queue is closed and drained. If the spool fails, the affected events are
 //! counted as dropped and the writer continues.
 
 use std::collections::BTreeSet;
@@ -23,10 +23,10 @@ use crate::telemetry::names;
 const GROUP_EVENTS: usize = 1_000;
 const GROUP_WAIT: Duration = Duration::from_millis(100);
 
-/// The size at which a group is appended. This bounds how far a spool can exceed its limit.
+/// A group is appended as soon as it reaches this size. This bounds how far a spool can exceed its limit.
 const GROUP_BYTES: usize = 1024 * 1024;
 
-/// The interval at which a spool that is not full is trimmed.
+/// The interval between periodic trims. A full spool is also trimmed after each append.
 const TRIM_PERIOD_MS: u64 = 2_000;
 
 /// The maximum number of trim steps before the writer returns to new events.
@@ -79,7 +79,7 @@ pub struct TrimResult {
 pub struct FlushWatch(watch::Receiver<u64>);
 
 impl FlushWatch {
-    /// Returns the current number.
+    /// Returns the number of the last durable event, or 0 if there is none yet.
     pub fn number(&self) -> u64 {
         *self.0.borrow()
     }
@@ -185,7 +185,7 @@ impl HistoryWriter {
         }
         match self.sink.flush() {
             Ok(number) => self.record_flush(number),
-            // The appended events are counted after the next flush.
+            // The next successful flush counts these events as written or dropped.
             Err(error) => self.log_failure(&error),
         }
         if self.sink.is_full() {
@@ -193,7 +193,7 @@ impl HistoryWriter {
         }
     }
 
-    /// Accounts for a flush up to `number`. Events that were passed to the spool but not stored are counted as dropped.
+    /// Records that all events up to `number` are durable. Events that the spool failed to store count as dropped.
     fn record_flush(&mut self, number: u64) {
         let written = number.saturating_sub(*self.flushed.borrow());
         let dropped = self.unflushed_events.saturating_sub(written);

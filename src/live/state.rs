@@ -80,14 +80,15 @@ named_enum! {
     }
 }
 
-/// The inputs of an agent's state that are not in the fleet.
+/// The values, other than the fleet, from which an agent's state is computed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StateContext {
     pub(crate) fleet_ms: u64,
     pub(crate) wall_ms: u64,
     /// The liveness TTL of nodes.
     pub(crate) ttl_ms: u64,
-    /// This node's ID during startup. Sessions of the previous process look valid until the node registers.
+    /// This node's ID while it is starting. Its sessions are then ignored, because those of its previous process look
+    /// valid until the node registers.
     pub(crate) starting: Option<NodeId>,
 }
 

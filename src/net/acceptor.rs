@@ -47,7 +47,7 @@ pub struct AcceptedConnection {
     pub stream: MaybeTlsStream,
     /// The negotiated HTTP version.
     pub protocol: HttpVersion,
-    /// The address of the peer, or the one in the PROXY header of a trusted proxy.
+    /// The client address: from the PROXY header if a trusted proxy sent one, otherwise the socket's remote address.
     /// `X-Forwarded-For` may override it for a request.
     pub client: IpAddr,
 }
@@ -91,7 +91,7 @@ impl AcceptError {
 }
 
 impl ConnectionAcceptor {
-    /// Creates the acceptor for the listener with this name in the configuration.
+    /// Creates an acceptor. `listener` is the listener's name in the configuration, such as `opamp`.
     pub fn new(
         listener: &'static str,
         certificates: Option<Arc<Certificates>>,

@@ -43,8 +43,8 @@ pub struct Certificates {
 struct ReloadState {
     /// The fingerprint of the contents in use.
     active_fingerprint: [u8; 32],
-    /// The fingerprint at the last check. New contents are loaded only when two checks agree,
-    /// because the files may be written one after the other.
+    /// The fingerprint at the last check. New contents are loaded only when two consecutive checks agree,
+    /// because the certificate and the key may not be replaced at the same moment.
     last_fingerprint: [u8; 32],
     /// The fingerprint of invalid contents, so that the error is logged once.
     refused: Option<[u8; 32]>,

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_entry_ends_the_search_at_its_proxy() {
+    fn an_invalid_entry_yields_the_address_of_the_proxy_that_added_it() {
         for line in [
             "unknown",
             "",

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// The time for which the stream is read after shutdown.
+/// How long incoming bytes are read and discarded after shutdown.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// The maximum number of bytes to discard.

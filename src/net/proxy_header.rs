@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_handshakes_are_not_headers() {
+    fn http_and_tls_are_not_mistaken_for_a_proxy_header() {
         for start in [
             &b"GET /v1/opamp HTTP/1.1\r\n"[..],
             b"POST / HTTP/1.1\r\n",

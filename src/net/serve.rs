@@ -39,7 +39,7 @@ const STREAM_SEND_BYTES: usize = 64 * 1024;
 /// The time limit for the graceful shutdown of an HTTP/2 connection.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of consecutive `Connection: close` responses that close an HTTP/2 connection.
+/// An HTTP/2 connection is closed after this many consecutive responses with `Connection: close`.
 const CONSECUTIVE_CLOSES_MAX: u32 = 32;
 
 /// The HTTP version of a connection.
@@ -150,7 +150,7 @@ where
 }
 
 /// Emulates `Connection: close` for HTTP/2, which has no such header. A proxy multiplexes many
-/// clients on one connection, so only a long run of such responses closes it.
+/// clients on one connection, so the connection is closed only after many consecutive responses ask for it.
 #[derive(Debug, Default)]
 struct CloseCounter {
     consecutive: AtomicU32,
@@ -257,7 +257,7 @@ mod tests {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
             close_counter.observe(&mut headers);
-            assert!(headers.is_empty(), "HTTP/2 has no such header");
+            assert!(headers.is_empty(), "`Connection` should be removed");
             close_counter.close_requested.is_cancelled()
         };
         for _ in 0..10 {

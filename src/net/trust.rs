@@ -24,8 +24,8 @@ pub enum ServerTrust {
     System,
     /// Trusts only the CAs in this PEM file.
     Authorities(PathBuf),
-    /// Trusts only the first certificate in this file, regardless of names and dates. Used with the
-    /// certificate file of a local node.
+    /// Trusts only the first certificate in this file, without checking its host names or validity period. Used with
+    /// the certificate file of a local node.
     Pinned(PathBuf),
 }
 

@@ -56,7 +56,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 const LEADER_POLL: Duration = Duration::from_millis(10);
 
-/// The parts of a node that exist before it serves agents.
+/// The components that a node creates before it starts serving agents.
 pub(super) struct NodeParts {
     /// The replicated log.
     pub(super) consensus: Consensus,

@@ -20,7 +20,7 @@ const POLLS_PER_WARNING: u32 = 100;
 /// The interval between checks after startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node is ready as long as it applies every entry within this time after its commit.
+/// A node becomes unready if a committed entry remains unapplied for longer than this.
 const LAG_MAX_MS: u64 = 30_000;
 
 /// The reason why this node is behind its cluster, if it is. Clones share the state.
@@ -85,8 +85,8 @@ struct CommitMark {
 }
 
 impl CommitMark {
-    /// Returns how many milliseconds the stored commit index has been waiting to be applied. Once it is applied, stores
-    /// `committed` in its place and returns 0.
+    /// Returns how many milliseconds the stored commit index has been waiting to be applied. If that index has been
+    /// applied, replaces it with `committed` and returns 0.
     fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
             *self = Self {
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(
             mark.observe(2_000, 90, 60),
             0,
-            "the previous commit index is applied"
+            "there is no lag, because index 50 has been applied"
         );
         // Index 90 was first seen at 2 000 ms, and is not applied until 13 000 ms.
         assert_eq!(mark.observe(7_000, 200, 80), 5_000);

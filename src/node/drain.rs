@@ -25,7 +25,7 @@ const SOCKETS_SHARE: f64 = 0.8;
 /// The time limit for exporting the last events to Postgres.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The interval between checks for this node's removal.
+/// The interval between checks of whether this node was removed from its cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reason why a node stops.
@@ -144,7 +144,7 @@ async fn drain(
     }
     // No more agent events can occur.
     server.history.close();
-    // Writing the history may additionally use half of the time that was left over from closing the sockets.
+    // The history gets half of `step_time`, plus half of any time that closing the sockets did not use.
     let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
     let unused = socket_time.saturating_sub(used);
     let written = tokio::time::timeout((step_time + unused) / 2, async {

@@ -41,7 +41,7 @@ pub(super) fn start(
     ));
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
-    // These tasks stop last, because the node must stay live until all batches are committed.
+    // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.tasks;
     final_tasks.spawn(batches::drive(server.clone(), final_tasks.stopping()));
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));

@@ -33,7 +33,7 @@ pub(super) fn of(
                 .map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
-        // A history error only degrades the node, because history is read from the nodes until Postgres recovers.
+        // A history error only degrades the node, because the spools still serve history until Postgres recovers.
         history: history.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
             (true, false) => listeners,
@@ -63,8 +63,8 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
 
 /// Returns the health of the open listeners.
 ///
-/// A problem only degrades the node. It typically affects all nodes at once, so failing would make the whole cluster
-/// unready, although connected agents are still served.
+/// A problem is reported as degraded, never as failed. It typically affects all nodes at once, so reporting a failure
+/// would make the whole cluster unready, although connected agents are still served.
 pub(super) fn listeners(
     certificates: Vec<(DateProblem, String)>,
     server: Option<&AgentServer>,

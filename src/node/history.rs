@@ -29,8 +29,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The size of the spool's page cache, enough for the tail that is being written and exported.
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// The estimated disk usage per byte in the spool. Measurements range from 3 to 9, because sled
-/// reclaims space late.
+/// The estimated ratio of disk usage to the size of the spool's data. Measurements range from 3 to 9, because sled
+/// is slow to reclaim space.
 const DISK_USAGE_FACTOR: u64 = 4;
 
 /// The running history components.
@@ -44,7 +44,7 @@ pub(super) struct HistoryParts {
     pub(super) external: Option<PostgresHandle>,
     /// The reason why the Postgres configuration is unusable, if it is.
     pub(super) postgres_config_error: Option<String>,
-    /// The durable position of the spool. The channel closes when the writer ends.
+    /// Watches the last event that was flushed to the spool. The channel closes when the writer stops.
     pub(super) flushed: FlushWatch,
 }
 
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn trimming_enforces_age_and_size_and_an_export_queue_keeps_the_latest() {
+    fn trimming_drops_old_events_without_postgres_and_collapses_them_with_it() {
         let local_rules = SpoolRetention {
             bytes_max: 64 * 1024,
             shrink_policy: ShrinkPolicy::Oldest,

@@ -13,8 +13,8 @@ use crate::config::{Config, TlsSection};
 use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use crate::tasks::Tasks;
 
-/// The kernel's default limit for the accept queue (`somaxconn`). When the queue is full, a client retries its SYN
-/// after a second.
+/// The length of the accept queue, set to the kernel's default maximum (`somaxconn`). A full queue delays a client by a
+/// second, until it retries its SYN.
 const BACKLOG: u32 = 4096;
 
 /// The certificates of the listeners that use TLS.
@@ -68,7 +68,7 @@ pub(super) fn certificate_file(tls: &TlsSection) -> Option<PathBuf> {
     Some(std::path::absolute(path).unwrap_or_else(|_| path.clone()))
 }
 
-/// The OpAMP listener, which is not served yet, and the addresses of all listeners.
+/// The OpAMP listener, which is bound but not yet served, and the addresses of all listeners.
 #[derive(Debug)]
 pub(super) struct BoundListeners {
     /// The OpAMP listener.

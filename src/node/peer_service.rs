@@ -26,7 +26,7 @@ use crate::cluster::peer::{
 use crate::cluster::{origin, seeds};
 use crate::history::reader::HistoryReader;
 
-/// The status of a forwarded poll that this node cannot serve. The agent retries.
+/// The HTTP status returned for a forwarded poll that this node cannot serve. The agent retries.
 const UNAVAILABLE: u16 = 503;
 
 /// The handler of peer calls. Its parts are set during startup, because the peer listener opens
@@ -108,7 +108,7 @@ impl PeerService {
         if self.server.get().is_none() {
             return Err("it is starting, or waiting for a quorum".to_owned());
         }
-        // A node that would be refused must not displace a member.
+        // Check the feature level first, because `prepare_admission` may remove the member that has the same address.
         let (level, current) = (join.level, consensus.view().fleet.meta().feature_level);
         if level < current {
             return Err(describe_rejection(&Rejection::LevelTooLow { level, current }).1);

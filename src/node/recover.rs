@@ -28,7 +28,7 @@ use crate::config::Config;
 /// The name of the directory in which the new state is built.
 const BUILDING_DIR: &str = "recovering";
 
-/// The name of that directory once it is complete.
+/// The name to which [`BUILDING_DIR`] is renamed once the new state is complete.
 const COMMITTED_DIR: &str = "recovered";
 
 /// The subdirectory that receives the old files.
@@ -37,7 +37,8 @@ const PREVIOUS_DIR: &str = "previous";
 /// The files that a recovery replaces.
 const REPLACED_FILES: [&str; 4] = ["format", "peers.json", "identity.json", "store"];
 
-/// The free space needed to read a store. It is low, so a node with a full disk can be backed up to another disk.
+/// The free disk space required to open a store for reading. It is small, so that a node with a nearly full disk can
+/// still be backed up to another disk.
 const READ_WATERMARK_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The time limit for another member to answer.
@@ -174,8 +175,8 @@ impl StoppedNode {
             cluster: Some(lineage),
         }
         .write(building)?;
-        // The former members have higher Raft terms, so they must never be trusted again. Keep only this node's own
-        // entry, which causes the node to open its peer listener.
+        // The former members have higher Raft terms, so they must never be trusted again. Remove them from the address
+        // book, but keep this node's own entry, so that the node still opens its peer listener.
         let book = AddressBook::load(&self.data_dir)?;
         book.set(book.of(node).map(|own| (node, own)).into_iter().collect());
         book.save(building)?;
@@ -242,7 +243,7 @@ pub(super) fn finish_interrupted(data_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts the new files in place and returns the directory of the old ones. It can be repeated after a crash.
+/// Puts the new files in place and returns the directory that holds the old ones. Safe to call again after a crash.
 fn swap_files(data_dir: &Path) -> io::Result<PathBuf> {
     let committed = data_dir.join(COMMITTED_DIR);
     let previous = committed.join(PREVIOUS_DIR);
@@ -279,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exchange_is_completed_after_a_crash_at_any_step() {
+    fn the_file_swap_is_completed_after_a_crash_at_any_step() {
         let (old, new) = (r#"{"node_id": 1}"#, r#"{"node_id": 2}"#);
         for steps in 0..=2 * REPLACED_FILES.len() {
             let home = tempfile::tempdir().unwrap();

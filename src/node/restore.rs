@@ -42,7 +42,7 @@ pub enum RestoreError {
     /// The file changed after it was verified.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The configured ID can never be used again.
+    /// The configured node ID belongs to a removed node and cannot be reused.
     #[error("node {0} was removed before the backup was saved: leave `node.id` out")]
     Removed(u64),
 }

@@ -22,9 +22,9 @@ use crate::config::Config;
 /// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogStart {
-    /// The log continues, or starts for the first time.
+    /// The node uses its existing log, or starts for the first time.
     Normal,
-    /// The log was emptied. The node must leave the membership before it uses the log again.
+    /// The log was emptied. The leader must remove the node from the Raft membership before the node uses its log.
     Emptied,
 }
 

@@ -79,7 +79,7 @@ pub enum RunError {
     /// The cluster was recovered without this node.
     #[error(transparent)]
     Superseded(#[from] cluster::Superseded),
-    /// The data directory is a copy of one that is in use.
+    /// The data directory was copied from a node that is still running.
     #[error(
         "node {node} already runs at {address}, and this data directory is a copy of its own: stop that process first, or start this one with an empty directory and let it join as a new node"
     )]
@@ -380,7 +380,7 @@ pub(super) struct NodeTasks {
     pub(super) background: Tasks,
     /// The tasks that propose sessions and reports. They stop last.
     pub(super) batches: Tasks,
-    /// The export to Postgres, which ends after the last event.
+    /// The export to Postgres, which ends once the last event is exported.
     pub(super) export: Tasks,
 }
 

@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::entropy;
 use crate::telemetry::names;
 
-/// The number of retries of a startup proposal while a single node is still becoming the leader.
+/// The number of retries of a startup proposal on a sole voter, which may not have elected itself yet.
 const STARTUP_RETRIES_MAX: u32 = 50;
 const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -46,7 +46,7 @@ impl Timings for ProposalMetrics {
     }
 }
 
-/// The replicated log and its dedicated runtime, on which no other work delays heartbeats.
+/// The replicated log and its runtime. The runtime is dedicated, so that other work cannot delay Raft heartbeats.
 #[derive(Debug)]
 pub(super) struct RunningLog {
     /// The handle for proposals and reads.
@@ -300,7 +300,7 @@ pub(super) async fn announce(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Stores the configured rollout rules in the fleet if they differ.
+/// Stores the configured rollout rules in the fleet, unless it already has the same rules.
 ///
 /// # Errors
 /// Fails if the proposal is rejected or not committed.

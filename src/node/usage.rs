@@ -1,4 +1,4 @@
-//! Measures this node's resource usage, and collects that of the other members.
+//! Measures this node's resource usage, and collects the measurements of the other members.
 
 use std::fs;
 use std::path::Path;
@@ -200,7 +200,8 @@ impl UsageMeter {
 fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u64> {
     let slowest = status.matched.iter().map(|(_, index)| *index).min()?;
     let needed = status.last_log_index.saturating_sub(slowest);
-    // The size limit can purge entries that a member needs before `entries_max` is reached.
+    // The log's size limit can cause a purge before `entries_max` is reached. If the slowest member needs a purged
+    // entry, report the limit as reached.
     Some(if slowest < status.purged_index {
         needed.max(entries_max)
     } else {

@@ -1,5 +1,5 @@
 //! Records the offset between wall time and fleet time, a replicated clock that stops while there is no leader. The
-//! next leader uses the offset to compute how long there was none.
+//! next leader uses the offset to compute how long the cluster had no leader.
 //!
 //! Wall time is taken from a majority of the voters. An entry is written only for a new leader or
 //! when the offset changes.
@@ -64,7 +64,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             continue;
         }
         if cached.is_some() {
-            // Ask the voters again, because this node's clock may have been set in the meantime.
+            // Ask the voters again, because this node's clock may have been changed since the last query.
             clock_correction = None;
             continue;
         }

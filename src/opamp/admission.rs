@@ -89,7 +89,7 @@ impl Admission {
         is_allowed
     }
 
-    /// Whether a client that recently failed to authenticate gets a handshake. It is only admitted
+    /// Whether a client that recently failed to authenticate gets a handshake. The client is admitted only
     /// after it sends a valid token.
     pub(super) fn allows_suspect_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_holds_over_any_second() {
+    fn admissions_are_limited_to_the_accept_rate_after_a_burst() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         let burst = (0..1000).filter(|_| admission.admit(0, 0).is_ok()).count();
         assert_eq!(burst, 100);
@@ -178,13 +178,13 @@ mod tests {
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
         }
-        // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is 1 s plus up to 1.5 times that.
+        // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is at most 1 s + 1.5 * 8 s.
         let last = *waits
             .keys()
             .next_back()
             .expect("at least one client should be refused");
         assert!((9..=13).contains(&last), "{waits:?}");
-        // Later refusals see a larger backlog, which flattens the peak.
+        // Later refusals are spread over a longer period, so no single second gets most of the retries.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");
     }
 

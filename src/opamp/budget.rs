@@ -14,7 +14,7 @@ use tokio_util::sync::PollSemaphore;
 /// of connections.
 const LARGE_BYTES: u64 = 64 * 1024;
 
-/// The budget is counted in KiB, so that any size fits a permit count.
+/// The budget is counted in KiB, so that even large sizes fit in the `u32` permit count of a semaphore.
 const UNIT_BYTES: u64 = 1024;
 
 /// The minimum budget of a node. It is raised if necessary to fit four messages of the maximum size.
@@ -24,7 +24,7 @@ const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
 #[derive(Clone, Debug)]
 pub(super) struct MemoryBudget {
     units: Arc<Semaphore>,
-    /// The single permit to finish a message in excess of the budget.
+    /// The single permit that lets a partially received message exceed the budget.
     overdraft: Arc<Semaphore>,
     total_units: u32,
 }

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn content_codings_are_read_in_any_spelling() {
+    fn content_codings_are_parsed_regardless_of_case_and_alias() {
         let coding = |values: &[&'static str]| of_request(&headers(CONTENT_ENCODING, values));
         assert_eq!(coding(&[]), Some(Coding::Identity));
         assert_eq!(coding(&["identity"]), Some(Coding::Identity));

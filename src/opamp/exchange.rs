@@ -44,7 +44,7 @@ pub enum CloseReason {
     SlowReader,
     /// The peer broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
     Violation,
-    /// The agent server requested the close with [`Push::Close`].
+    /// The handler requested the close with [`Push::Close`].
     ByUs,
     /// This node is draining; the peer was sent close code 1001.
     Draining,
@@ -85,7 +85,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     type Connection: AgentConnection;
 
     /// Authenticates a request. Called for every poll too, because credentials may change between
-    /// them (C-285).
+    /// polls (C-285).
     ///
     /// # Errors
     /// Fails if a token is required and the request has no valid one.

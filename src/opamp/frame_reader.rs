@@ -1,9 +1,8 @@
 //! A reader that never returns bytes past the end of the current WebSocket frame.
 //!
-//! This leaves the WebSocket library's buffer empty between messages, so it can be tiny for idle
-//! sockets and replaced after a large message. Reads go through a thread-local buffer, and only
-//! surplus bytes are stored per socket. The reader parses only frame lengths (RFC 6455 §5.2); the
-//! library validates the rest.
+//! This leaves the WebSocket library's buffer empty between messages, so that buffer can be tiny for idle sockets and
+//! can be replaced after a large message. Reads go through a thread-local buffer, and only bytes that were read ahead
+//! are stored per socket. The reader parses only frame lengths (RFC 6455 §5.2); the library validates the rest.
 
 use std::cell::RefCell;
 use std::io;
@@ -92,8 +91,8 @@ impl<S> FrameReader<S> {
         self.has_more_frames || !matches!(self.frame, FramePosition::Header(_, 0))
     }
 
-    /// Whether the message in progress waits for the byte budget of the node.
-    pub(super) fn waits_for_budget(&self) -> bool {
+    /// Whether the current message is large enough to have a reservation, and so may be waiting for the memory budget.
+    pub(super) fn has_reservation(&self) -> bool {
         self.reservation.is_some()
     }
 
@@ -337,7 +336,7 @@ mod tests {
             }
             assert!(
                 saw_buffered_frame || chunk_bytes < 1000,
-                "whole frames are seen ahead"
+                "large chunks should leave a complete frame in the read-ahead buffer"
             );
             assert_eq!(received, all_bytes);
             assert!(!reader.is_inside_message());
@@ -358,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_is_open_until_its_last_frame() {
+    async fn a_message_is_incomplete_until_its_last_frame() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
         client
@@ -398,11 +397,11 @@ mod tests {
         assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
         let blocked_read =
             tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
-        assert!(blocked_read.await.is_err() && reader.waits_for_budget());
+        assert!(blocked_read.await.is_err() && reader.has_reservation());
         drop(other);
         assert_eq!(read_once(&mut reader, 256).await, 256);
         reader.message_done();
         read_once(&mut reader, 256).await;
-        assert!(!reader.waits_for_budget());
+        assert!(!reader.has_reservation());
     }
 }

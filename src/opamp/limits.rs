@@ -22,7 +22,7 @@ pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(120);
 /// The time that a client has to answer a Close frame. Some never do.
 pub(super) const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
-/// The minimum write rate, by which the write timeout is extended for large messages.
+/// The minimum write rate. The write timeout of a large message is extended by its transfer time at this rate.
 pub(super) const WRITE_BYTES_PER_SECOND_MIN: u64 = 32 * 1024;
 
 /// Share of the drain time over which sockets are closed, so that their agents do not all reconnect at once.

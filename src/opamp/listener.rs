@@ -69,7 +69,7 @@ impl<A: AgentHandler> OpampListener<A> {
     }
 
     /// Returns a random delay for closing a socket during a drain, so that agents reconnect at about half the accept
-    /// rate. The other half is left for bursts and other agents.
+    /// rate. The rest of the rate is left for bursts and other agents.
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
         let reconnects_per_second = u64::from((self.limits.accept_rate / 2).max(1));
@@ -243,7 +243,7 @@ pub fn serve<A: AgentHandler>(
 fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
     let overloaded = shared.pending_slots.in_use() > PENDING_BUSY;
     let Some(slot) = shared.pending_slots.take() else {
-        // No slot can be freed, and there is no request to answer yet.
+        // No slot can be freed. Close without a response, because no request has arrived yet.
         rejected(RejectReason::Overload);
         return;
     };
@@ -283,8 +283,8 @@ async fn wait_for_first_byte<A: AgentHandler>(
     ));
     let mut first_byte = [0];
     tokio::select! {
-        // Peek instead of awaiting readiness, because a new stream is assumed to be readable. Errors surface on the
-        // next read.
+        // Peek instead of awaiting readiness, because Tokio initially reports a new stream as readable. Errors surface
+        // on the next read.
         _ = new_connection.stream.peek(&mut first_byte) => {
             if shared.acceptor.is_plain() && net::begins_tls(&first_byte) {
                 refused(new_connection.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");

@@ -12,13 +12,13 @@ const CLIENTS_MAX: usize = 4096;
 /// The number of malformed messages that are answered without delay.
 const BURST: u64 = 16;
 
-/// The delay that each further malformed message adds, which allows four per second.
+/// The delay added by each malformed message after the burst. This limits replies to four per second.
 const DELAY_PER_MESSAGE_MS: u64 = 250;
 
 /// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MalformedLimiter {
-    /// The time at which all malformed messages so far would have arrived at the allowed rate.
+    /// The time at which the allowance is full again. Each malformed message adds [`DELAY_PER_MESSAGE_MS`] to it.
     caught_up_at_ms: u64,
 }
 
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(client_limiters.clients.len(), CLIENTS_MAX);
         assert!(
             client_limiters.delay_ms(client(30_000), 0) > 0,
-            "shared limiter"
+            "untracked clients should share one limiter"
         );
         assert!(client_limiters.delay_ms(client(1), 0) > 0, "still tracked");
         assert_eq!(client_limiters.delay_ms(client(30_000), 60_000), 0);

@@ -11,10 +11,10 @@ use crate::tasks::Tasks;
 /// The interval between measurements. At the default accept rate, 1 000 agents connect in this time.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(500);
 
-/// Memory is low above this percentage of the limit. The rest is left for the agents that are already connected.
+/// Memory counts as low when usage exceeds this percentage of the limit. The rest is left for connected agents.
 const LOW_PERCENT: u64 = 90;
 
-/// Memory is no longer low below this percentage. The gap keeps the state from changing with every measurement.
+/// Memory counts as recovered when usage falls to this percentage. The gap to [`LOW_PERCENT`] prevents flapping.
 const RECOVERED_PERCENT: u64 = 85;
 
 /// Calls `on_change` whenever memory becomes low (`true`) or recovers (`false`), until `tasks` is stopped.
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_low_above_90_percent_until_it_falls_to_85() {
+    fn memory_is_low_once_usage_exceeds_90_percent_until_usage_falls_to_85() {
         let mut was_low = false;
         let states = [900, 901, 860, 850, 880].map(|used_bytes| {
             was_low = is_low(used_bytes, 1_000, was_low);

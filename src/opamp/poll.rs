@@ -18,7 +18,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 /// smaller bodies take about 2 ms at worst.
 const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
-/// Answers one poll. Also returns whether it was malformed.
+/// Answers one poll. Also returns whether the request was malformed.
 pub(super) async fn respond<A: AgentHandler>(
     shared: &OpampListener<A>,
     peer: ClientInfo,

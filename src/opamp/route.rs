@@ -27,7 +27,7 @@ const INSTANCE_UID: &str = "opamp-instance-uid";
 /// The maximum length of an unknown path in the log.
 const PATH_BYTES_MAX: usize = 128;
 
-/// Answers one request. The content type decides which transport is meant (C-004, C-006).
+/// Answers one request. The content type selects the transport (C-004, C-006).
 pub(super) async fn respond<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
     request: Request<Incoming>,
@@ -152,8 +152,10 @@ pub(super) fn peer<A: AgentHandler>(
     }
 }
 
-/// Whether the request comes from a browser, which sends at least one of these headers. A web page
-/// must not reach a port that trusts its network, even by DNS rebinding.
+/// Whether the request comes from a browser, which sends at least one of these headers.
+///
+/// The port may be protected only by its network, so web pages must not be able to use it, even through DNS
+/// rebinding.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
 }

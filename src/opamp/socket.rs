@@ -54,7 +54,7 @@ pub(super) fn open<A: AgentHandler>(
     let client = connection.client(request.headers());
     let connection = connection.clone();
     let shared = connection.shared.clone();
-    // Rare paths are boxed, because the task's size is allocated for every agent, even an idle one.
+    // Rare paths are boxed, to keep the task's future small: every socket allocates one, even if it is idle.
     let opening = Box::pin(async move {
         let upgraded = upgrading.await.ok()?;
         let Ok(parts) = upgraded.downcast::<TokioIo<UpgradableStream>>() else {
@@ -142,7 +142,7 @@ where
         }
     }
 
-    /// Serves until the connection closes, or until grown buffers are empty and can be replaced.
+    /// Serves until the connection closes, or until enlarged buffers are empty and can be replaced.
     async fn serve(&mut self, mut draining: Pin<&mut impl Future<Output = ()>>) -> AfterServe {
         let reason = loop {
             match self.push_and_flush().await {
@@ -181,7 +181,7 @@ where
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
 
-    /// Writes a pending push, and flushes unless another message is already buffered. Returns whether it flushed.
+    /// Writes a pending push, and flushes unless an incoming message is waiting. Returns whether it flushed.
     async fn push_and_flush(&mut self) -> Result<bool, CloseReason> {
         // A wakeup may be spurious.
         if self.agents.has_push()
@@ -261,7 +261,7 @@ where
         } else if self.unfinished_intervals < QUIET_INTERVALS_MAX {
             self.unfinished_intervals += 1;
         } else {
-            rejected(if reader.waits_for_budget() {
+            rejected(if reader.has_reservation() {
                 RejectReason::Overload
             } else {
                 RejectReason::Malformed
@@ -323,7 +323,7 @@ where
         drop(tokio::time::timeout(CLOSE_WAIT, closing).await);
     }
 
-    /// Handles a read error. Sends a Close frame if the client caused it.
+    /// Handles a read error. Sends a Close frame if the client caused the error.
     async fn handle_read_error(&mut self, error: &Error) -> CloseReason {
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {

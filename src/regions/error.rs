@@ -9,7 +9,7 @@ use serde::Deserialize;
 /// The maximum number of characters that an error message quotes from another region's answer.
 const QUOTED_CHARS_MAX: usize = 512;
 
-/// A failed call. Each message follows the name of the region, so "it" in a message means that region.
+/// A failed call. Messages are displayed after the name of the region, so "it" in a message means that region.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// No node accepted a connection.
@@ -104,7 +104,7 @@ impl CallError {
     }
 }
 
-/// Shortens a text from another region and removes its control characters.
+/// Truncates a text from another region and removes its control characters.
 pub(crate) fn printable(text: &str) -> String {
     text.chars()
         .filter(|c| !c.is_control())

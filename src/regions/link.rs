@@ -25,10 +25,10 @@ use crate::net::TaskExecutor;
 use crate::tasks::Tasks;
 use crate::telemetry;
 
-/// The maximum number of event streams. A connection carries 128 requests at a time.
+/// The maximum number of event streams. This leaves half of a connection's 128 concurrent requests for other calls.
 const STREAMS_MAX: usize = 64;
-/// The flow control window of a request. The connection's window is the sum of all of them, so a stalled stream does
-/// not delay others.
+/// The flow control window of a request. The connection's window is the sum of all request windows, so a stalled
+/// stream does not delay others.
 const WINDOW_BYTES: u32 = 256 * 1024;
 /// The delay between connection attempts to successive addresses.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);

@@ -15,7 +15,7 @@ use super::cursor::{Cursor, is_position};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Position(pub(crate) String, pub(crate) String);
 
-/// A page of one region. Its items are not interpreted, so fields of other versions pass through.
+/// A page of one region. Its items are not interpreted, so fields unknown to this version pass through.
 #[derive(Debug, Deserialize)]
 pub(crate) struct RegionPage<'a> {
     #[serde(borrow)]
@@ -44,7 +44,7 @@ impl<'a> RegionPage<'a> {
 
 /// Returns the first `limit` items as a JSON array, and whether more follow. Moves `cursor` past them.
 ///
-/// Equal items are ordered by the name of their region.
+/// Items with equal sort keys are ordered by the name of their region.
 pub(crate) fn merge(
     pages: &[(Arc<str>, RegionPage<'_>)],
     limit: usize,
@@ -81,7 +81,7 @@ pub(crate) fn with_region(object: &str, region: &str) -> String {
     with_field(object, "region", &format!("\"{region}\""))
 }
 
-/// Appends a field to the text of a JSON object. It comes last, so it overrides a field of the same name.
+/// Appends a field to the text of a JSON object. The new field comes last, so it overrides any field of the same name.
 pub(crate) fn with_field(object: &str, name: &str, json: &str) -> String {
     let unclosed = object.strip_suffix('}').unwrap_or(object).trim_end();
     let comma = if unclosed == "{" { "" } else { "," };
@@ -144,7 +144,7 @@ mod tests {
                     item["region"].as_str().unwrap().to_owned(),
                 ));
             }
-            // A client repeats an incomplete last page, and skips the items that it already has.
+            // If a region was missing from the last page, continue from the cursor to fetch its remaining items.
             if !has_more && !is_outage {
                 break;
             }

@@ -81,8 +81,8 @@ impl SummaryTotals {
                 sum.trend.clear();
             }
         }
-        // Errors come first. Within a severity, cluster-wide problems (without agents) precede those with the most
-        // agents.
+        // Errors come first. Within a severity, cluster-wide problems (without agents) come first, then the others by
+        // descending number of agents.
         sum.attention.sort_by_key(|problem| {
             let agents = problem
                 .get("agents")

@@ -1,8 +1,8 @@
 //! The paths, headers and messages that are used only between regions (Ampora clusters).
 //!
-//! Unknown fields are ignored, so that versions can differ. The exceptions are queries and the plans of rollouts,
-//! because ignoring a field would change their meaning. Therefore clients may send a new parameter by default only one
-//! minor version after it was added.
+//! Unknown fields are ignored, so that regions can run different versions. The exceptions are queries and rollout
+//! plans, because ignoring a field would change their meaning. Therefore a client must not send a new parameter by
+//! default until one minor version after the parameter was added.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) const CONTACT_PATH: &str = "/region/v1/contact";
 /// `POST` starts a rollout, or stores the version for it.
 pub(crate) const ROLLOUT_PATH: &str = "/region/v1/rollouts";
 
-/// The header with the name of the calling cluster. Its invitation must list the key of the connection.
+/// The header with the name of the calling cluster. That cluster's invitation must list the connection's key.
 pub(crate) const REGION_HEADER: &str = "ampora-region";
 /// The header with the percent-encoded name of the operator who makes a change.
 pub(crate) const OPERATOR_HEADER: &str = "ampora-operator";

@@ -18,7 +18,7 @@ pub(crate) struct UncoveredAgent {
     matches: [bool; STAGES_MAX],
 }
 
-/// The number of group members that opened stages cover, and the members that remain for later stages.
+/// The number of group members covered by the stages opened so far, and the members that remain for later stages.
 ///
 /// Percentages include disconnected members. A threshold taken from the few agents that are connected after an outage
 /// could cover any share of the disconnected agents.
@@ -34,7 +34,7 @@ impl Coverage {
         self.covered += 1;
     }
 
-    /// Adds a member that no opened stage covers. `hash` identifies the version that is rolled out.
+    /// Adds a member that is not covered by any opened stage. `hash` identifies the version that is rolled out.
     pub(crate) fn add_uncovered(
         &mut self,
         stages: &[Stage],
@@ -89,8 +89,8 @@ impl Coverage {
 /// Lowers a threshold toward `percent` of the placement range. Returns the new threshold and the added agents that it
 /// no longer covers, which the stage must list by uid.
 ///
-/// In a small group the placement of the last added agent can be anywhere, so a threshold there could cover any share
-/// of the agents that arrive later.
+/// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
+/// at that placement would cover too many of the agents that join later.
 pub(crate) fn tighten(
     percent: u32,
     threshold: u64,

@@ -63,7 +63,7 @@ pub(crate) fn is_time_zone(name: &str) -> bool {
     TimeZone::get(name).is_ok_and(|zone| !zone.is_unknown())
 }
 
-/// Returns the start and end of the first period of a window that ends after `wall_ms`.
+/// Returns the start and end of the window's current or next occurrence, that is, the first that ends after `wall_ms`.
 fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
     let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;

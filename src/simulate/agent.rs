@@ -195,6 +195,7 @@ impl SimulatedAgent {
     }
 
     /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
+    ///
     /// The profile decides the reaction to a bad configuration. Returns whether the configuration is bad, and the
     /// messages to send.
     fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> (bool, Vec<Vec<u8>>) {

@@ -15,7 +15,7 @@ use crate::clock::SystemClock;
 use crate::net::trust::ServerTrust;
 use crate::tasks::Tasks;
 
-/// The interval at which the next sockets are opened.
+/// The interval between batches of new sockets.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);
 
 /// The interval between progress callbacks.

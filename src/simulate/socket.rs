@@ -40,7 +40,7 @@ const READ_BUFFER_BYTES: usize = 4096;
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The maximum number of unanswered messages whose send time is kept. This bounds memory if the server is silent.
+/// The maximum number of unanswered messages whose send time is kept. This bounds memory if no replies arrive.
 const SEND_TIMES_MAX: usize = 1024;
 
 /// The maximum number of messages read before their responses are sent.
@@ -114,7 +114,7 @@ pub(super) async fn keep_connected(
                 Duration::ZERO
             }
             Err(ConnectFailure::Refused(wait)) => {
-                count(&stats.refused);
+                count(&stats.refused_connects);
                 endpoint_index += 1;
                 wait
             }
@@ -326,7 +326,7 @@ impl SocketAgents {
             (reaction.bad, &stats.bad_offers),
             (reaction.restarted, &stats.restarts),
             (reaction.full_state_requested, &stats.full_state_requested),
-            (reaction.refused, &stats.refusals),
+            (reaction.refused, &stats.error_replies),
             (reaction.renamed, &stats.renamed),
         ] {
             if happened {

@@ -15,7 +15,7 @@ pub(super) struct RunStats {
     pub(super) connected: AtomicU64,
     pub(super) connects: AtomicU64,
     /// Connection attempts that the server refused.
-    pub(super) refused: AtomicU64,
+    pub(super) refused_connects: AtomicU64,
     pub(super) failed_connects: AtomicU64,
     pub(super) lost: AtomicU64,
     pub(super) sent: AtomicU64,
@@ -25,7 +25,7 @@ pub(super) struct RunStats {
     pub(super) restarts: AtomicU64,
     pub(super) full_state_requested: AtomicU64,
     /// Replies that contained an error.
-    pub(super) refusals: AtomicU64,
+    pub(super) error_replies: AtomicU64,
     pub(super) renamed: AtomicU64,
     /// Boot time of the last offer, in microseconds.
     pub(super) last_offer_us: AtomicU64,
@@ -43,7 +43,7 @@ impl RunStats {
         Self {
             connected: zero(),
             connects: zero(),
-            refused: zero(),
+            refused_connects: zero(),
             failed_connects: zero(),
             lost: zero(),
             sent: zero(),
@@ -52,7 +52,7 @@ impl RunStats {
             bad_offers: zero(),
             restarts: zero(),
             full_state_requested: zero(),
-            refusals: zero(),
+            error_replies: zero(),
             renamed: zero(),
             last_offer_us: zero(),
             latency: Mutex::new(Histogram::new_with_max(LATENCY_MAX_US, 3).ok()),
@@ -84,12 +84,12 @@ impl RunStats {
             sockets_connected: read(&self.connected),
             connected_after_ms,
             connects: read(&self.connects),
-            connects_refused: read(&self.refused),
+            connects_refused: read(&self.refused_connects),
             connects_failed: read(&self.failed_connects),
             connections_lost: read(&self.lost),
             messages_sent: read(&self.sent),
             replies: read(&self.replies),
-            replies_refusing: read(&self.refusals),
+            replies_refusing: read(&self.error_replies),
             offers_applied: read(&self.offers),
             last_offer_boot_us: read(&self.last_offer_us),
             bad_offers: read(&self.bad_offers),
@@ -126,7 +126,7 @@ pub struct SimulationSummary {
     pub replies: u64,
     /// Replies that contained an error.
     pub replies_refusing: u64,
-    /// Configurations that agents were offered and applied.
+    /// Configuration offers that agents received, including bad ones that they did not apply.
     pub offers_applied: u64,
     /// Boot time of this machine at the last offer, in microseconds; 0 before the first.
     pub last_offer_boot_us: u64,

@@ -26,7 +26,7 @@ impl ResyncReason {
     }
 }
 
-/// Counts events that this node has produced.
+/// Counts events that this node has published.
 pub fn published(kind: &'static str, count: usize) {
     counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "published")
         .increment(count as u64);

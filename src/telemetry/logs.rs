@@ -52,7 +52,7 @@ pub enum LogsError {
     /// Logging was started before.
     #[error("logging is already initialized")]
     AlreadyInitialized(#[from] tracing_subscriber::util::TryInitError),
-    /// The thread that writes could not be started.
+    /// The writer thread could not be started.
     #[error("cannot start the log writer")]
     Thread(#[from] io::Error),
     /// The subscriber is gone.
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn level_changes_while_running_and_a_bad_one_changes_nothing() {
+    fn the_level_can_be_changed_at_runtime_and_an_invalid_level_is_rejected() {
         let text = capture_logs(LogFormat::Text, |logs, unblock| {
             unblock.send(()).unwrap();
             tracing::debug!("before the change");

@@ -1,5 +1,6 @@
-//! The names of all metrics, each documented with its type, then its labels in backticks, and sometimes the values of a
-//! label.
+//! The names of all metrics.
+//!
+//! Each comment gives the metric's type and its labels. A list in backticks after a label gives that label's values.
 
 /// Counter, `reason`: frames, bodies and connections that were refused.
 pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";

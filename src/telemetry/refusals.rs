@@ -1,7 +1,7 @@
 //! Rate-limited warnings about refused agents.
 //!
-//! Agents retry indefinitely, so each pair of address and reason is logged at most once per hour. A fleet
-//! with a wrong token cannot flood the log.
+//! Agents retry indefinitely, so each pair of address and reason is logged at most once per hour. An additional
+//! limit per minute keeps a whole fleet with a wrong token from flooding the log.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -61,7 +61,7 @@ impl RefusalLog {
         }
     }
 
-    /// Returns the number of refusals suppressed before this one, or `None` if it must not be
+    /// Returns the number of refusals suppressed before this one, or `None` if this one must not be
     /// logged.
     fn log(&mut self, client: IpAddr, reason: &'static str, now_ms: u64) -> Option<u64> {
         let key = (client, reason);

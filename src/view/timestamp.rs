@@ -23,7 +23,7 @@ pub fn rfc3339(ms: u64) -> String {
     )
 }
 
-/// Parses an RFC 3339 timestamp to milliseconds since 1970. Earlier times are clamped to 0.
+/// Parses an RFC 3339 timestamp to milliseconds since 1970. Times before 1970 are clamped to 0.
 #[must_use]
 pub fn parse_rfc3339(text: &str) -> Option<u64> {
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;

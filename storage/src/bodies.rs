@@ -1,6 +1,6 @@
 //! Stores configuration bodies that agents reported, as files named by their SHA-256.
 //!
-//! An agent can report a body again, so files are not flushed, and a damaged file is treated as missing.
+//! Files are not flushed and a damaged file is treated as missing, because the agent can report a lost body again.
 
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -68,8 +68,8 @@ impl Bodies {
         self.dir.join(&name[..2]).join(&name[2..])
     }
 
-    /// Stores a body. If it is already stored, only its modification time is updated. Returns its hash, and whether the
-    /// file is new.
+    /// Stores a body, or only updates the modification time if the file exists. Returns the hash of the body, and
+    /// whether the file is new.
     ///
     /// # Errors
     /// Fails if the file cannot be written.

@@ -20,7 +20,7 @@ const HEADER_BYTES: usize = 9;
 /// crc32c of all preceding bytes.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Largest stored value. A log entry has less than 512 KiB, a part of a configuration body less than 300 KiB.
+/// Largest stored value. Log entries stay below 512 KiB, and parts of configuration bodies below 300 KiB.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// Largest message between nodes: a body of 8 MiB plus its surrounding fields.

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::format;
 
-/// Largest default watermark. On a small disk, a tenth of its size is used instead.
+/// Largest default watermark. On a small disk, the default is a tenth of the disk size.
 const WATERMARK_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const WATERMARK_DIVISOR: u64 = 10;
 
-/// Data that can be requested again is stored only while the free space is this many times the watermark.
+/// Data that can be requested again is stored only while the free space is at least this many times the watermark.
 const SPARE_FACTOR: u64 = 3;
 
 /// The disk that holds a directory.

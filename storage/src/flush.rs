@@ -13,7 +13,7 @@ const PENDING_CALLBACKS_MAX: usize = 4096;
 
 type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Runs a flush, so that its duration can be measured.
+/// A wrapper that is called with each flush. It must run the flush, and may measure its duration.
 pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> + Send + Sync>;
 
 /// Requests flushes of a store. Clones share one queue.
@@ -103,7 +103,7 @@ impl Flusher {
         (flusher, manual)
     }
 
-    /// Calls `callback` after the next flush that starts after this call.
+    /// Calls `callback` once all writes made before this call have been flushed, or the flush has failed.
     ///
     /// # Errors
     /// Fails if the flush thread has ended.

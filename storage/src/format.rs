@@ -1,7 +1,7 @@
 //! The `format` file, which prevents a program from opening a data directory that it cannot read.
 //!
-//! The format number is 1 up to feature level 4, and equals the feature level above that. The number is followed by a
-//! remark with the Ampora version that is required. An older program prints this remark in its error message, because
+//! Up to feature level 4, the format number is 1. From level 5 on, it equals the feature level and is followed by a
+//! remark that names the required Ampora version. An older program prints this remark in its error message, because
 //! it cannot know which later version introduced the level.
 
 use std::fs::File;

@@ -31,7 +31,7 @@ const VOTE_KEY: &[u8] = b"m:vote";
 const PURGED_KEY: &[u8] = b"m:purged";
 const COMMITTED_KEY: &[u8] = b"m:committed";
 
-/// Bytes of entries that one read for replication returns at most.
+/// Maximum total size of the entries that one read for replication returns.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Number of changes in one batch of a purge. The largest entry fits into a batch, and rows and appends can still be
@@ -71,7 +71,7 @@ fn entry_key(index: u64) -> Vec<u8> {
     key
 }
 
-/// Returns the index of the last entry that survives any crash of `disk`, if there is one.
+/// Returns the index of the last flushed entry on `disk`, if there is one.
 pub fn durable_index(disk: &CrashKv) -> Option<u64> {
     let (key, _) = disk.last_durable(&[ENTRIES], &[ENTRIES_END])?;
     let index = key.get(1..ENTRY_KEY_BYTES)?.try_into().ok()?;
@@ -109,7 +109,7 @@ impl Log {
         loop {
             let next = last.map_or(0, |id| id.index + 1);
             let entries = self.entries(next, u64::MAX, READ_BYTES_MAX)?;
-            // After a crash, entries of an earlier term can follow the snapshot that replaced them.
+            // After a crash, the log may still hold entries of an earlier term that a snapshot has replaced.
             let Some(first) = entries.first().filter(|first| Some(first.log_id()) > last) else {
                 break;
             };
@@ -159,7 +159,7 @@ impl Log {
     }
 
     /// Returns the entries from `from` (inclusive) to `to` (exclusive), up to `bytes_max` bytes but at least one. A
-    /// gap is an error, because an acknowledged entry is missing.
+    /// gap is an error, because it means that an acknowledged entry was lost.
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         let mut bytes = 0;

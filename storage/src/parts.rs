@@ -7,7 +7,7 @@ use std::io;
 
 use crate::kv::{Kv, Op, VALUE_BYTES_MAX};
 
-/// Payload bytes of a part. The first part also holds the header within the value limit.
+/// Payload bytes of a part. This leaves room for the header in the first part.
 const PART_BYTES: usize = VALUE_BYTES_MAX - HEADER_BYTES;
 
 /// `[parts u16][length u32][crc32c u32]`, big-endian.

@@ -93,7 +93,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
             loop {
                 match rows.next()? {
                     Ok((RowKey::BodyPart(hash, part), _)) => {
-                        // a part number beyond 63 belongs to no body, so it is ignored
+                        // a body has at most 64 parts, so higher part numbers are ignored
                         *parts.entry(hash).or_default() |=
                             1_u64.checked_shl(part.into()).unwrap_or_default();
                     }

@@ -1,8 +1,8 @@
 //! Writes the fleet (the replicated state) to disk as rows. This happens in the background, after the log is written.
 //!
-//! Changes are collected in segments that end at a log entry. Each segment is one atomic batch together with the
-//! index that it covers. Repeated changes of a row are merged, and rows that are not written yet are read from
-//! memory.
+//! Changes are collected in segments that end at a log entry. Each segment is written in one atomic batch, together
+//! with the index of that entry. Repeated changes of a row are merged, and rows that are not written yet are read
+//! from memory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::generations::remove_other_generations;
-use self::keys::{generation_key, kinds_in_memory, row_key};
+use self::keys::{generation_key, in_memory_ranges, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
@@ -74,7 +74,7 @@ struct Shared {
 struct PendingRows {
     segments: VecDeque<Segment>,
     bytes: usize,
-    /// Waiting changes of rows that are not kept in memory, from all segments. The newest change of a row wins.
+    /// Unwritten changes to disk-only rows, from all segments. The newest change of a row wins.
     puts: BTreeMap<RowKey, Option<Row>>,
     /// A caller waits for durability: write without delay, then flush.
     urgent: bool,
@@ -192,8 +192,8 @@ fn disk_only_bytes(row: &Row) -> usize {
     }
 }
 
-/// Returns the maximum number of changes that writing or removing a row takes: one for each part of the largest value
-/// that the fleet allows for it.
+/// Returns the maximum number of store operations needed to write or remove a row: one for each part of the largest
+/// value that the fleet allows for this key.
 fn ops_max(key: &RowKey) -> usize {
     match key {
         RowKey::Meta
@@ -305,8 +305,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes one segment as an atomic batch. Rows that are not kept in memory are written before it, because they
-    /// are only read after the batch that refers to them.
+    /// Writes one segment as an atomic batch. Disk-only rows go into earlier batches, which is safe because nothing
+    /// reads them from the store until the batch that refers to them is written.
     fn write(&self, segment: &Segment, generation: u32) -> io::Result<()> {
         self.raise_format(segment.fleet.meta().feature_level)?;
         let mut ops = Vec::new();
@@ -381,7 +381,7 @@ impl RowStore for Rows {
             Some(next) => generation_key(next),
             None => vec![ROWS + 1],
         };
-        for (first, to) in kinds_in_memory(&from, end) {
+        for (first, to) in in_memory_ranges(&from, end) {
             parts::walk(kv, &first, &to, |key, value| {
                 let name = key.get(from.len()..).unwrap_or_default();
                 let name = RowKey::from_bytes(name).ok_or_else(|| {
@@ -423,7 +423,7 @@ impl RowStore for Rows {
                     bytes,
                     ops,
                 });
-                // do not wake the writer for a change that joins a waiting segment: it would cut the delay short
+                // wake the writer only for a new segment: waking it for every change would end `LINGER` early
                 self.shared.wake.notify_one();
             }
         }

@@ -269,8 +269,8 @@ fn is_locked(file: &File) -> bool {
     locked == Err(Errno::WOULDBLOCK)
 }
 
-/// Takes the lock. Returns false if another process owns it, but retries while other processes only hold it shared
-/// for a moment.
+/// Takes the exclusive lock. Returns false if another process holds it exclusively. Retries while other processes hold
+/// only the brief shared lock of [`is_locked`].
 fn try_lock(file: &File) -> io::Result<bool> {
     for _ in 0..LOCK_ATTEMPTS_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
@@ -327,8 +327,8 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Returns whether the directory contains only files of an interrupted first start, and `lost+found` of a new file
-/// system.
+/// Returns whether the directory is empty, apart from files left by an interrupted first start and the `lost+found` of
+/// a new file system.
 fn is_unused(path: &Path) -> bool {
     let Ok(mut entries) = std::fs::read_dir(path) else {
         return false;

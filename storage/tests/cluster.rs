@@ -196,7 +196,7 @@ async fn the_others_continue_without_their_leader() {
         let view = member.consensus().view();
         view.fleet.group("alone").is_some()
     });
-    // its proposal may have been replicated before the cut: then all nodes have it, otherwise none
+    // the isolated node's proposal may or may not have been committed, but all nodes must agree
     assert_eq!(fleets.collect::<BTreeSet<_>>().len(), 1);
     put_group(isolated, "again").await;
 }
@@ -334,7 +334,7 @@ async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
     assert!(transfer.is_ok(), "{to:?} did not become the leader in time");
 }
 
-/// Transfers leadership to `id` and returns the state on which its decisions are based.
+/// Transfers leadership to `id` and returns the state on which the new leader bases membership changes.
 async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
     transfer_leadership(member, id).await;
     let mut basis = None;
@@ -382,7 +382,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     let three_voters = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
     let two_voters = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
     let basis = take_step(leader, first, two_voters).await;
-    // the decision was made while there were three voters
+    // `basis` is outdated: it was observed while there were still three voters
     let stale = leader.step_if(three_voters(), basis).await;
     assert!(
         matches!(stale, Err(ProposeError::Unavailable(_))),
@@ -392,7 +392,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     let basis = make_leader(leader, first).await;
     for to in [Some(next.id), first] {
         transfer_leadership(leader, to).await;
-        // the membership is current but the leadership has ended, even if the node leads again
+        // `basis` has the current membership but an earlier term, so it is stale even if the node leads again
         let stale = leader.step_if(three_voters(), basis.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
@@ -410,7 +410,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
 
 /// The leader's wall clock determines how much deadline time is added after a period without a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
+async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     const FORTY_DAYS_MS: u64 = 40 * 86_400_000;
     let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
@@ -455,7 +455,7 @@ async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() 
     let node = cluster
         .start_on(disk, NodeId(1), BootstrapMode::Rebuild)
         .await;
-    // The only voter would start an election within 150 ms.
+    // a sole voter would normally start an election within 150 ms
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(node.consensus().status().term, term);
     node.consensus().allow_elections();

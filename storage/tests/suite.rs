@@ -65,7 +65,7 @@ fn sled_passes_the_suite() {
     block_on(Suite::test_all(OnSled)).expect("the suite should pass");
     assert!(
         ampora_storage::barrier::barriers() > before,
-        "the barrier is not linked in"
+        "the override of `sync_file_range` is not linked in"
     );
 }
 

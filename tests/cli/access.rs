@@ -92,7 +92,7 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
 }
 
 #[test]
-fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
+fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     let home = tempfile::tempdir().expect("a temp dir should be created");
     let node = start_in(home.path(), &[]);
     let file = node.data_dir().join("admin.token");

@@ -61,7 +61,7 @@ impl Agent {
         self.exchange(wire::AgentToServer::default())
     }
 
-    /// Reports its health.
+    /// Reports the agent's health.
     pub(crate) fn report_health(&mut self, is_healthy: bool) {
         self.exchange(wire::AgentToServer {
             health: Some(health(is_healthy)),
@@ -69,7 +69,7 @@ impl Agent {
         });
     }
 
-    /// Reports that it has applied the offered configuration.
+    /// Reports that the agent has applied the offered configuration.
     pub(crate) fn report_applied(&mut self, hash: &[u8]) {
         self.exchange(wire::AgentToServer {
             remote_config_status: Some(wire::RemoteConfigStatus {

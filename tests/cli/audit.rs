@@ -102,7 +102,7 @@ fn open(home: &Path) -> SledKv {
     SledKv::open(&path, Arc::new(|_| {})).expect("the store should open")
 }
 
-/// Changes a stored record with valid checksums, like an attacker who knows the storage format.
+/// Changes a stored record and recomputes its checksums, like an attacker who knows the storage format.
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
     let stored = parts::get(&kv, &key(seq))
@@ -110,7 +110,7 @@ fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
         .expect("the value should exist");
     let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("the value should decode")
     else {
-        panic!("no record");
+        panic!("the row is not an audit record");
     };
     let mut record = (*record).clone();
     change(&mut record);
@@ -122,8 +122,8 @@ fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     kv.flush().expect("the flush should succeed");
 }
 
-/// Manipulates the store of a stopped node with four records. Returns the errors of `audit verify` and `audit
-/// export`.
+/// Creates four audit records, stops the node, calls `tamper` and restarts the node. Returns the errors of
+/// `audit verify` and `audit export`.
 fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     let home = tempfile::tempdir().expect("a temp dir should be created");
     let node = start_in(home.path(), &[]);

@@ -120,7 +120,7 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
 
 fn wait_for_more_acks(acked: &Acked, count: usize) -> BTreeMap<String, String> {
     eventually("acknowledged versions", TIMEOUT, || {
-        let acked = acked.lock().expect("unpoisoned");
+        let acked = acked.lock().expect("no writer should panic");
         (acked.len() > count).then(|| acked.clone())
     })
 }
@@ -142,7 +142,7 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
         let before = wait_for_more_acks(&acked, 6);
         let saved = save(source, file);
         // the clients continued during the backup
-        let during = acked.lock().expect("unpoisoned").len();
+        let during = acked.lock().expect("no writer should panic").len();
         wait_for_more_acks(&acked, during + 3);
         stop.store(true, Ordering::Relaxed);
         (before, saved)
@@ -151,7 +151,7 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
 
 #[test]
 fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
@@ -172,7 +172,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let lineages: Vec<String> = ["one", "two"]
         .map(|name| {
             let other = home.path().join(name);
-            fs::create_dir(&other).expect("made");
+            fs::create_dir(&other).expect("the directory should be created");
             let restored = restore(&other, &file);
             assert_eq!(restored["previous_lineage"], cluster["cluster_id"]);
             restored["lineage"].as_str().expect("text").to_owned()
@@ -228,7 +228,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
 
 #[test]
 fn a_restore_without_the_token_file_revokes_the_admin_token() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let created = json(&source, "tokens create watcher --role viewer");
@@ -247,7 +247,7 @@ fn a_restore_without_the_token_file_revokes_the_admin_token() {
 
 #[test]
 fn a_restored_cluster_has_one_node_with_the_configured_id() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     save(&source, &file);
@@ -270,7 +270,7 @@ fn a_restored_cluster_has_one_node_with_the_configured_id() {
 
 #[test]
 fn a_queued_restart_reaches_its_agent_at_most_once() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
@@ -301,11 +301,11 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     );
 }
 
-/// The agent has sent messages to the original cluster after the backup. The restored cluster must request its full
-/// state even if the sequence numbers seem to be continuous.
+/// An agent may have sent messages to the original cluster after the backup. The restored cluster must therefore
+/// request the agent's full state even if its sequence numbers have no gap.
 #[test]
-fn a_seemingly_continuous_sequence_is_not_trusted() {
-    let home = tempfile::tempdir().expect("a directory");
+fn a_restored_cluster_requests_the_full_state_even_without_a_sequence_gap() {
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
@@ -325,13 +325,13 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
 
 #[test]
 fn damaged_files_are_rejected_and_nothing_is_written() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let intact = home.path().join("fleet.backup");
     let source = start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     save(&source, &intact);
     assert!(source.stop().success());
-    let bytes = fs::read(&intact).expect("a file");
+    let bytes = fs::read(&intact).expect("the backup should be readable");
     let changed = |change: fn(&mut Vec<u8>)| {
         let mut bytes = bytes.clone();
         change(&mut bytes);
@@ -363,7 +363,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
     ];
     let file = home.path().join("bad.backup");
     for (bytes, message) in cases {
-        fs::write(&file, bytes).expect("written");
+        fs::write(&file, bytes).expect("the file should be written");
         assert_contains(
             &run_backup(home.path(), &["inspect"], &file).failed(1),
             &["cannot use ", message],
@@ -385,7 +385,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
 
 #[test]
 fn a_directory_in_use_is_rejected_and_not_changed() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let node = start_in(home.path(), &[]);
     save(&node, &file);
@@ -404,7 +404,7 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     assert_eq!(read_all_files(&home.path().join("data")), before);
 
     let other = home.path().join("other");
-    fs::create_dir(&other).expect("made");
+    fs::create_dir(&other).expect("the directory should be created");
     fs::write(other.join("thesis.txt"), "years of work").expect("written");
     let words = ["restore", "--data-dir", "other"];
     assert_contains(
@@ -414,10 +414,10 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     assert_eq!(read_all_files(&other).len(), 1);
 }
 
-/// A restore that is killed leaves the marker file `restoring`. The directory must not be mistaken for a complete one.
+/// A restore that is killed leaves the marker file `restoring`. The directory must not be treated as fully restored.
 #[test]
 fn an_unfinished_restore_cannot_be_opened() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     save(&source, &file);
@@ -443,13 +443,13 @@ fn an_unfinished_restore_cannot_be_opened() {
 
 #[test]
 fn a_saved_file_is_private_and_only_replaced_on_request() {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().expect("a temp dir should be created");
     let file = home.path().join("fleet.backup");
     let node = start(&[]);
     let first = save(&node, &file);
     let mode = fs::metadata(&file).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let name = file.to_str().expect("text");
+    let name = file.to_str().expect("the path should be UTF-8");
     let refused = run(&node, &["backup", "save", name]).failed(1);
     assert_contains(&refused, &["fleet.backup exists: --force replaces it"]);
     let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();

@@ -8,8 +8,8 @@ use super::fleet::{TIMEOUT, connect_agent};
 use super::{Background, CommandResult, assert_contains, command_for, run_line};
 use crate::support::{Node, eventually, start};
 
-/// Restarts all agents. Each agent is healthy afterwards if `recover` is set. Returns the command's result and the
-/// number of restarts that the agents received.
+/// Restarts all agents. If `recover` is set, they report that they are healthy afterwards. Returns the command's result
+/// and the number of restarts that the agents received.
 fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (CommandResult, usize) {
     let mut command = command_for(node, &["agents", "restart", "--selector", "*", "--yes"]);
     let mut command = Background::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));

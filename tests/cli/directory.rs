@@ -50,7 +50,7 @@ fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
 }
 
 #[test]
-fn a_directory_is_applied_once_and_reverted() {
+fn applying_a_directory_is_idempotent_and_reversible() {
     let node = start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
@@ -232,7 +232,7 @@ fn the_commands_of_the_ci_examples_work() {
 }
 
 #[test]
-fn links_and_missing_folders_destroy_nothing() {
+fn symlinks_and_missing_directories_cause_no_deletions() {
     let node = start(&[]);
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();

@@ -77,7 +77,7 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
 }
 
 #[test]
-fn many_agents_are_not_restarted_by_mistake() {
+fn restarting_many_agents_requires_confirmation() {
     let node = start(&[]);
     let agents: Vec<_> = (1..=11).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let restart = "agents restart --selector env=prod --no-wait -o name";
@@ -256,7 +256,7 @@ fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
 }
 
 #[test]
-fn a_queued_delivery_can_be_cancelled_and_expires() {
+fn a_queued_delivery_can_be_cancelled_or_expire() {
     let node = start(&[]);
     let agent = connect_agent(&node, 1, CAPABLE);
     let restart = format!("agents restart {}", agent.uid());

@@ -1,5 +1,5 @@
-//! Tests the commands that label and forget agents and compare versions, the limit on the number of agents, and
-//! idempotency keys across restarts.
+//! Tests labeling and forgetting agents, comparing versions, the limit on the number of agents, and idempotency keys
+//! across restarts.
 
 use serde_json::{Value, json};
 

@@ -164,7 +164,7 @@ fn the_status_and_cluster_commands_describe_the_node() {
 }
 
 #[test]
-fn a_closed_output_is_not_an_error() {
+fn a_closed_stdout_pipe_is_not_an_error() {
     let node = start(&[]);
     let mut command = super::command_for(&node, &["cluster", "status", "-o", "json"]);
     let (reader, writer) = std::io::pipe().unwrap();

@@ -53,7 +53,7 @@ fn configurations_can_be_created_listed_and_shown() {
 }
 
 #[test]
-fn errors_of_configurations_contain_the_location_and_a_hint() {
+fn configuration_errors_contain_the_location_and_a_hint() {
     let node = start(&[]);
     let put = ["configs", "put", "edge", "-"];
     let broken = run_with_input(&node, &put, "a: [\n").failed(1);
@@ -121,7 +121,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
 }
 
 #[test]
-fn errors_of_groups_contain_the_location_and_the_reason() {
+fn group_errors_contain_the_location_and_the_reason() {
     let node = start(&[]);
     run_line(&node, "groups put prod --selector *").ok();
     let selector = ["groups", "put", "x", "--selector", "env in (a"];

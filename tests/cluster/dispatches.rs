@@ -10,7 +10,7 @@ use crate::support::eventually;
 /// The leader accepts a restart and crashes. The agent's owner, the node that it is connected to, still delivers the
 /// restart once.
 #[test]
-fn a_restart_survives_the_leader_that_accepted_it() {
+fn an_accepted_restart_is_delivered_after_the_leader_crashes() {
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader(1);
     let owner = cluster.other_node(leader);

@@ -7,10 +7,10 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// Sends WebSocket pings frequently, so that nodes soon know which agents are connected.
+/// A short WebSocket ping interval, so that nodes soon know which agents are connected.
 const SETTINGS: [&str; 1] = ["opamp.ping_interval_seconds=3"];
 
-/// Number of further heartbeats, during which no agent may receive another instance UID.
+/// Number of heartbeats sent after the duplicate is resolved, to check that no instance UID changes again.
 const EXTRA_HEARTBEATS: usize = 20;
 
 #[test]

@@ -71,7 +71,7 @@ impl Events {
         while !missing.is_empty() {
             for event in self
                 .batch(&format!("{missing:?}"))
-                .expect("the batch should succeed")
+                .expect("the stream should be open")
             {
                 assert_ne!(event["kind"], "resync", "{event}");
                 missing.retain(|(kind, fields)| {
@@ -83,7 +83,7 @@ impl Events {
         }
     }
 
-    /// Reads up to the next line that contains a text, and returns it.
+    /// Returns the next line that contains `text`, skipping the lines before it.
     pub(crate) fn skip_to(&mut self, text: &str) -> String {
         let mut comments = 0;
         let mut lines = (&mut self.reader).lines().map(Result::unwrap);
@@ -122,7 +122,7 @@ fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
 
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
-    // With short batches, a node often publishes the new leader before it applies an entry of the new term.
+    // With a low `coalesce_ms`, a node often publishes the new leader before it applies an entry of the new term.
     let mut cluster = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
     let (token, token_path) = create_viewer_token(&cluster, &[1, 2, 3]);
     let leader = cluster.leader(1);

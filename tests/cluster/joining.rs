@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// The log keeps about this number of entries. It is purged in steps of 512.
+/// Limits the log to about 1000 entries. The log is purged in steps of 512 entries.
 const SETTINGS: [&str; 1] = ["cluster.log_max_entries=1000"];
 
 /// Number of concurrent clients. Each sends one change at a time.

@@ -1,6 +1,6 @@
 //! Tests operators' requests to change the cluster membership.
 //!
-//! They are recorded in the audit log, can be repeated safely, and survive the leader that accepted them. Requests
+//! Requests are recorded in the audit log, can be repeated safely, and stay in effect if the leader fails. Requests
 //! that would lose the quorum are rejected with an explanation.
 
 use reqwest::Method;
@@ -16,7 +16,7 @@ impl Cluster {
         });
     }
 
-    /// Returns the audit records of an action from a node.
+    /// Fetches the audit records for `action` from the node in `slot`.
     fn audit_records(&self, slot: u64, action: &str) -> Vec<Value> {
         let found = self.get(slot, &format!("/audit?action={action}"));
         found["items"]
@@ -65,7 +65,9 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     });
     assert_eq!(cluster.role_of(leader, demoted), "learner");
     let view = cluster.get(demoted, "/cluster");
-    let nodes = view["nodes"].as_array().expect("nodes");
+    let nodes = view["nodes"]
+        .as_array()
+        .expect("`nodes` should be an array");
     let held = nodes.iter().filter(|node| node["held"] == true);
     assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
 

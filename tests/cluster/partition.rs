@@ -9,7 +9,7 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// The shortest liveness lease that is reliable on a busy machine, so that it expires soon. A node may send offers and
+/// A liveness lease that expires quickly but can still be renewed on a busy machine. A node may send offers and
 /// commands to its agents only while it holds this lease.
 const SETTINGS: [&str; 1] = ["dispatch.ownership_ttl_seconds=4"];
 
@@ -121,7 +121,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
         cluster.try_request_with_headers(majority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "{reply}");
 
-    // on the majority side: a change, and an agent that reconnected there
+    // on the majority side: changes succeed, and an agent that reconnects there receives its new configuration
     let after = cluster.assign(majority, "stays", "second: 2\n");
     let moved = cluster.assign(majority, "moves", "second: 2\n");
     moving.connect(cluster.node(majority).opamp_addr);

@@ -1,4 +1,4 @@
-//! Agents connect through common proxies with the shipped configurations for a cluster.
+//! Agents connect to a cluster through nginx and HAProxy, which run with the configuration files that Ampora ships.
 //!
 //! The proxy sends each HTTP poll to a different node than the previous one, which must not affect the agent.
 
@@ -19,7 +19,7 @@ const POLLS: usize = 30;
 /// Number of agents that connect one after another.
 const NEW_AGENTS: usize = 20;
 
-/// Number of attempts on a busy machine.
+/// Maximum number of attempts. An attempt is repeated if a busy machine caused a session to move.
 const ATTEMPTS: usize = 10;
 
 const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"];
@@ -119,13 +119,13 @@ fn poll_across_a_config_change(cluster: &Cluster, agents: &mut [Agent; 2], text:
             before + 1,
             "the configuration is offered once"
         );
-        assert_eq!(agent.renamed, 0, "no agent is mistaken for two");
+        assert_eq!(agent.renamed, 0, "no agent is treated as a duplicate");
     }
     hash
 }
 
 /// Kills the node that owns the sessions and changes the configuration. Other nodes must take over the agents and
-/// offer it.
+/// offer them the new configuration.
 fn check_owner_failover(
     cluster: &mut Cluster,
     agents: [Agent; 2],
@@ -199,7 +199,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
         let received = cluster.metric(slot, forwarded);
         assert!(
             received > 5.0,
-            "node {slot} received {received} of its polls"
+            "node {slot} forwarded only {received} polls"
         );
     }
     check_new_agents(&cluster, proxy_address, &hash);

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::{self, eventually};
 
-/// Time limit for catching up: a restart on a busy machine, and a snapshot.
+/// Time limit for catching up. It allows for a restart and a snapshot transfer on a busy machine.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(60);
 
 #[test]

@@ -1,4 +1,4 @@
-//! Any node can return what an agent has reported, although only the node that served the agent stores it.
+//! Any node can return what an agent has reported, although only the node that served the agent stores the report.
 
 use crate::support::agent::Agent;
 use crate::support::cluster::Cluster;

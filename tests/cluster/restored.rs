@@ -52,9 +52,9 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
         log.contains("this node has lost entries of the log"),
         "{log}"
     );
-    // the node is a voter again: without the third node, the cluster depends on it
+    // the node is a voter again: once the third node is killed, the quorum depends on the restored node
     cluster.wait_for_three_voters(leader);
-    // the previous voters are needed until the change is complete
+    // wait for the membership change to complete, because until then a quorum of the previous voters is needed
     eventually("the voters have changed once more", TIMEOUT, || {
         let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
         let step = "Vote({NodeId(1), NodeId(2), NodeId(3)})";
@@ -137,7 +137,7 @@ fn a_copy_of_a_running_node_exits_and_the_original_continues() {
     let original = cluster.other_node(leader);
     let copy = cluster.snapshot(original);
     cluster.put_group(leader, "after");
-    // as on another machine, with a directory of its own
+    // start the copy in its own directory, as if on another machine
     let home = cluster.home_of(4);
     std::fs::rename(copy, home.join("data")).expect("the copy should be moved");
     let (status, printed) = cluster.start_failing(4, &[]);

@@ -1,6 +1,6 @@
 //! Nodes with incompatible versions.
 //!
-//! One test plays a new node that contacts a real member. The other plays a member that a real new node contacts.
+//! In one test, a fake node tries to join a real cluster. In the other, a real node contacts a fake member.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
     );
 }
 
-/// A member of another version that gives every node the same response.
+/// A member that claims to run another version and answers every join request with `join_response`.
 struct FakeMember {
     cluster: u128,
     join_response: JoinResponse,

@@ -48,7 +48,7 @@ pub(crate) struct Agent<'a> {
     pub(crate) link: Link,
     /// Offers that were received but not read by the test yet.
     pub(crate) offers: VecDeque<AgentRemoteConfig>,
-    /// Number of all received offers.
+    /// Total number of offers received.
     pub(crate) offers_seen: usize,
     /// The enrollment token that it sends with every request.
     pub(crate) token: Option<String>,
@@ -109,7 +109,7 @@ impl<'a> Agent<'a> {
             });
     }
 
-    /// Returns the next message with only the fields that every message has.
+    /// Builds the agent's next message, with only the fields that every message has.
     pub(crate) fn message(&mut self) -> AgentToServer {
         let mut message = messages::bare(self.uid, self.sequence);
         message.capabilities = self.capabilities;
@@ -198,7 +198,7 @@ impl<'a> Agent<'a> {
         message
     }
 
-    /// Sends this number of heartbeats. Returns all messages of the server.
+    /// Sends `count` heartbeats. Returns all messages received from the server meanwhile.
     pub(crate) fn send_heartbeats(&mut self, count: usize) -> Vec<ServerToAgent> {
         let mut messages = Vec::new();
         for _ in 0..count {
@@ -301,7 +301,7 @@ fn connect(server: &Server, via: Via, token: Option<&str>) -> Link {
             let opened = Ws::try_open(server.opamp, Server::PATH, &headers);
             match opened {
                 Ok(ws) => Link::WebSocket(Box::new(ws)),
-                Err(status) => panic!("the upgrade was answered {status}"),
+                Err(status) => panic!("the upgrade was rejected with status {status}"),
             }
         }
         Via::Http => Link::Http(Http::connect(server.opamp)),

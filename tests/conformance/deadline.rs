@@ -50,7 +50,7 @@ pub(crate) fn until_true(what: &str, mut check: impl FnMut() -> bool) {
     until(what, || check().then_some(()));
 }
 
-/// The durations of many responses. One of them may be late, because a busy machine may pause.
+/// Tracks response times. One slow response is tolerated, because a busy machine may stall.
 #[derive(Default)]
 pub(crate) struct Latencies {
     responses: u32,

@@ -63,7 +63,7 @@ impl Http {
         self.stream.write_all(bytes).is_ok()
     }
 
-    /// Sends a request with a body and its length.
+    /// Sends a request. Adds `Content-Length` if the body is not empty or the method is `POST`.
     pub(crate) fn request(
         &mut self,
         method: &str,
@@ -80,7 +80,7 @@ impl Http {
         self.send(&bytes);
     }
 
-    /// Reads a response. Returns `None` if the connection ended before it.
+    /// Reads a response. Returns `None` if the connection ends before the headers are complete.
     pub(crate) fn try_response(&mut self) -> Option<Response> {
         let (status, headers) = self.try_head()?;
         let mut response = Response {

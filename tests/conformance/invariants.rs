@@ -40,7 +40,7 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
     assert_eq!(
         message.encoded_len(),
         body.len(),
-        "no field that the schema does not define"
+        "the message has only fields that the schema defines"
     );
     assert_eq!(
         message.capabilities & !DEFINED_BITS,
@@ -83,7 +83,7 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
     }
 }
 
-/// Returns whether a message is empty except for the UID after some parts are removed.
+/// Returns whether only the UID is left in a message after `remove_parts` has been applied.
 fn is_empty_without(
     message: &ServerToAgent,
     remove_parts: impl FnOnce(&mut ServerToAgent),

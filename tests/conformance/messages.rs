@@ -1,4 +1,4 @@
-//! Functions that create the messages of agents.
+//! Helpers that build agent messages and inspect the server's replies.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use ampora_proto::{identity, wire};
 use bytes::Bytes;
 use uuid::Uuid;
 
-/// The capabilities that a supervised collector announces, as far as this suite needs them: status, remote
+/// The capabilities that a supervised collector announces, limited to those this suite needs: status, remote
 /// configuration, effective configuration, restart, health, and the status of the remote configuration.
 pub(crate) const CAPABILITIES: u64 = 0x1C07;
 
@@ -56,7 +56,7 @@ pub(crate) fn health(healthy: bool, status: &str) -> ComponentHealth {
     }
 }
 
-/// Returns an effective configuration with these names and bodies.
+/// Returns an effective configuration with these file names and bodies.
 pub(crate) fn effective(files: &[(&str, &[u8])]) -> EffectiveConfig {
     let file = |body: &[u8]| AgentConfigFile {
         body: Bytes::copy_from_slice(body),
@@ -91,12 +91,12 @@ pub(crate) fn bare(uid: Uuid, sequence_num: u64) -> AgentToServer {
     }
 }
 
-/// Adds a disconnect to a message.
+/// Sets `agent_disconnect` in a message.
 pub(crate) fn goodbye(message: &mut AgentToServer) {
     message.agent_disconnect = Some(AgentDisconnect {});
 }
 
-/// Returns a length-delimited protobuf field with any number.
+/// Returns a length-delimited protobuf field with the given field number.
 pub(crate) fn field(number: u32, bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     prost::encoding::encode_key(number, prost::encoding::WireType::LengthDelimited, &mut out);

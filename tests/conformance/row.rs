@@ -13,7 +13,7 @@ pub(crate) struct Row {
     pub(crate) strength: &'static str,
     /// The requirement in one sentence.
     pub(crate) text: &'static str,
-    /// The proof.
+    /// The test that proves the requirement, or the reason why there is none.
     pub(crate) proof: Proof,
 }
 
@@ -132,7 +132,11 @@ pub(crate) fn check(rows: &[Row]) {
         match row.proof {
             Proof::Test { name, .. } => {
                 let prefix = format!("c_{:03}_", row.id);
-                assert!(name.starts_with(&prefix), "{name} proves row {}", row.id);
+                assert!(
+                    name.starts_with(&prefix),
+                    "{name} should contain ID {}",
+                    row.id
+                );
             }
             Proof::Elsewhere { file, names } => {
                 let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);

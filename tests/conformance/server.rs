@@ -38,7 +38,7 @@ pub(crate) fn shared() -> Arc<Server> {
     shared_with("defaults", &[])
 }
 
-/// Returns a shared server with a small limit for messages in both directions.
+/// Returns a shared server with a small message size limit in both directions.
 pub(crate) fn with_small_limit() -> Arc<Server> {
     shared_with("small", &["opamp.max_message_bytes=65536"])
 }
@@ -63,7 +63,7 @@ pub(crate) fn with_token_auth() -> Arc<Server> {
 }
 
 fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
-    let mut shared = SHARED.lock().expect("no test panicked with the lock");
+    let mut shared = SHARED.lock().expect("the lock should not be poisoned");
     shared
         .entry(name)
         .or_insert_with(|| Arc::new(Server::start(settings)))
@@ -74,7 +74,7 @@ fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
 pub(crate) fn stop_shared() {
     SHARED
         .lock()
-        .expect("no test panicked with the lock")
+        .expect("the lock should not be poisoned")
         .clear();
 }
 
@@ -86,7 +86,7 @@ impl Server {
         Server::start_in(directory, settings)
     }
 
-    /// Starts two nodes of one cluster. Only the first one is a voter, so it continues when the second one stops.
+    /// Starts two nodes of one cluster. Only the first is a voter, so the cluster keeps its quorum if the second stops.
     pub(crate) fn start_pair() -> [Server; 2] {
         let peer_listen = "peer.listen=127.0.0.1:0";
         let first = Server::start(&[peer_listen]);
@@ -292,7 +292,7 @@ impl Server {
         assert!(matches!(status, 200 | 201), "{status}: {response}");
     }
 
-    /// Creates an enrollment token. Returns its ID and its text.
+    /// Creates an enrollment token. Returns its ID and its secret.
     pub(crate) fn create_enrollment_token(&self, body: &Value) -> (String, String) {
         let mut body = body.clone();
         body["name"] = json!("conformance");
@@ -335,7 +335,7 @@ impl Server {
         })
     }
 
-    /// Returns how many messages were rejected for a reason.
+    /// Returns how many messages were rejected for the given reason.
     pub(crate) fn rejected_count(&self, reason: &str) -> f64 {
         self.metric(&format!(
             "ampora_opamp_frames_rejected_total{{reason=\"{reason}\"}}"

@@ -39,7 +39,7 @@ pub(crate) fn upgrade() -> Vec<u8> {
     bytes
 }
 
-/// Returns a message as a WebSocket frame of a client: FIN, binary, a mask of zeros, and the OpAMP header byte.
+/// Wraps a message in a client WebSocket frame: FIN, binary, a mask of zeros, and the OpAMP header byte.
 fn frame(message: &[u8]) -> Vec<u8> {
     let length = u8::try_from(message.len() + 1).expect("a short message");
     [&[0x82, 0x80 | length, 0, 0, 0, 0, 0][..], message].concat()

@@ -134,7 +134,7 @@ impl Ws {
         })
     }
 
-    /// Reads a message and answers pings before it.
+    /// Reads the next message, answering any pings that arrive first.
     pub(crate) fn message(&mut self) -> ServerToAgent {
         match self.message_or_end() {
             Ok(message) => message,
@@ -169,7 +169,7 @@ impl Ws {
         decode_message(&frame)
     }
 
-    /// Sends a ping and returns the messages before its pong.
+    /// Sends a ping and returns the messages that arrive before the pong.
     pub(crate) fn drain(&mut self) -> Vec<ServerToAgent> {
         self.send(PING, b"drain");
         let mut messages = Vec::new();
@@ -242,7 +242,7 @@ pub(crate) fn close_code(frame: &Frame) -> u16 {
     }
 }
 
-/// Decodes a message of the server.
+/// Decodes a message from the server.
 pub(crate) fn decode_message(frame: &Frame) -> ServerToAgent {
     assert!(
         frame.last && frame.reserved == 0,

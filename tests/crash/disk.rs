@@ -106,7 +106,7 @@ impl Disk {
             .append(true)
             .open(self.filler());
         let file = file.expect("the filler file should open");
-        // other processes may write at the same time, so less than `remaining` may remain
+        // other processes may write concurrently, so the free space may end up below `remaining`
         while self.free_bytes() > remaining {
             let size = file.metadata().expect("the file can be queried").len();
             let flags = rustix::fs::FallocateFlags::empty();
@@ -229,7 +229,7 @@ async fn write_configs(api: Api, first: usize, stop: Arc<AtomicBool>) -> Vec<usi
 async fn a_failed_write_ends_the_process_and_loses_nothing() {
     for _ in 0..ATTEMPTS {
         // use a new disk each time, because the load fills it
-        if is_ended_by_a_full_disk(Disk::new()).await {
+        if exits_on_full_disk(Disk::new()).await {
             return;
         }
     }
@@ -238,8 +238,8 @@ async fn a_failed_write_ends_the_process_and_loses_nothing() {
 
 /// Fills the disk under load, and checks that the process exits and loses no acknowledged write.
 ///
-/// Returns false if the process survived because it had already started to reject writes.
-async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
+/// Returns false if the process survived because it was already rejecting writes.
+async fn exits_on_full_disk(disk: Disk) -> bool {
     let (mut process, api) = disk.ready().await;
     let stop = Arc::new(AtomicBool::new(false));
     let clients = (0..4).map(|first| tokio::spawn(write_configs(api.clone(), first, stop.clone())));
@@ -250,7 +250,7 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
         (found["items"].as_array()?.len() > 8).then_some(())
     })
     .await;
-    // fill the disk in two steps: the second one is so short that a check of the watermark is unlikely to notice it
+    // stop just above the watermark, then fill the rest so quickly that the server is unlikely to reject writes in time
     disk.fill(DISK_BYTES / 5);
     disk.fill(0);
     let status = wait_for_exit(&mut process).await;
@@ -281,7 +281,7 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     true
 }
 
-/// Returns the exit status if the process ends within five seconds, which is much longer than it normally takes.
+/// Returns the exit status if the process exits within five seconds. It normally exits much sooner.
 async fn wait_for_exit(process: &mut Process) -> Option<std::process::ExitStatus> {
     for _ in 0..200 {
         if let Some(status) = process.exit_status() {

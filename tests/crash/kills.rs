@@ -2,7 +2,7 @@
 //!
 //! Everything that was acknowledged must exist unchanged, and the next start must work without manual repair.
 //!
-//! `AMPORA_SEED` repeats the random decisions of a run, and `AMPORA_KILLS` changes the number of kills.
+//! Set `AMPORA_SEED` to reproduce the random decisions of a run, and `AMPORA_KILLS` to change the number of kills.
 
 use std::collections::BTreeSet;
 use std::path::Path;

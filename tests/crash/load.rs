@@ -45,7 +45,7 @@ impl Body {
     }
 }
 
-/// The acknowledged changes of a client, and the changes without a response.
+/// The changes that a client has requested, both acknowledged and unanswered.
 #[derive(Default)]
 pub(crate) struct WriteResults {
     /// Acknowledged versions by configuration and number.
@@ -54,7 +54,7 @@ pub(crate) struct WriteResults {
     pub(crate) groups: BTreeMap<String, (i64, i64)>,
     /// Dispatches by idempotency key.
     pub(crate) dispatches: BTreeMap<String, String>,
-    /// The key of a dispatch without a response.
+    /// The idempotency key of a dispatch request that got no response.
     pub(crate) pending_key: Option<String>,
     dispatch_count: u64,
     uploads: u64,
@@ -168,7 +168,7 @@ async fn create_dispatch(api: &Api, key: &str) -> Option<String> {
     created["id"].as_str().map(str::to_owned)
 }
 
-/// Returns a response if it is complete. The response of a killed process may be truncated.
+/// Returns the status and JSON body, or `None` if the response is truncated because the process was killed.
 async fn complete_response(response: reqwest::Response) -> Option<(StatusCode, Value)> {
     let status = response.status();
     let bytes = response.bytes().await.ok()?;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
-/// Time limit for a start of a debug build on a busy machine.
+/// Time limit for a debug build to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval between checks of a condition.

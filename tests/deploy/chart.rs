@@ -48,7 +48,7 @@ impl Release {
             .find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
     }
 
-    /// Returns the specification of the object that has the name of the release.
+    /// Returns the `spec` of the object of this kind that is named `prod-ampora`.
     pub(super) fn spec(&self, kind: &str) -> &Value {
         &self.find(kind, "prod-ampora").expect(kind)["spec"]
     }
@@ -62,7 +62,7 @@ fn selects(selector: &Value, object: &Value) -> bool {
 }
 
 #[test]
-fn the_chart_passes_lint_and_names_this_version() {
+fn the_chart_passes_lint_and_uses_the_crate_version_as_image_tag() {
     for values in [MINIMAL, EVERYTHING] {
         helm("lint --strict", values).unwrap();
     }

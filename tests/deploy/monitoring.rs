@@ -20,7 +20,7 @@ use crate::support::postgres::{Listen, Server, Version, sql_at};
 const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/ampora.json");
 
-/// Parts of the rules that would take a large fleet or a long time, and their replacements.
+/// Thresholds and ranges that would need a large fleet or a long wait, each paired with a smaller replacement.
 const SCALED_DOWN: [(&str, &str); 9] = [
     ("[5m]", "[10s]"),
     ("> 3e9\n", "> 1e7\n"),
@@ -125,7 +125,7 @@ impl Prometheus {
     }
 }
 
-/// Returns the names of alerts that follow `prefix` in a text.
+/// Returns the alert name after each occurrence of `prefix` in `text`.
 fn alert_names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let suffixes = text.split(prefix).skip(1);
     suffixes
@@ -250,7 +250,7 @@ fn trigger_postgres_alerts(
     });
     prometheus.wait_for_alerts(&["HistoryDelayed"]);
     postgres.start_again();
-    // An older copy of the database lacks events that the node has already deleted from its local files.
+    // Simulate a restore of an older database, which lacks events that the node has already deleted from its spool.
     wait_for("HistoryLost", || {
         sql_at(
             url,
@@ -294,7 +294,7 @@ fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
         !prometheus.has_result(lagging)
     });
 
-    // The leader remains, and has no quorum.
+    // Pause the only remaining follower, so that the leader loses its quorum.
     let follower = if cluster.leader(2) == 2 { 3 } else { 2 };
     cluster.node(follower).signal(Signal::SIGSTOP);
     wait_for("there is no leader", || {

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::chart::Release;
 use super::{Running, items, output, source, text};
 
-/// The number of pods for which there are namespaces.
+/// The maximum number of pods. A network namespace is created for each in advance.
 const PODS: usize = 3;
 
 pub(super) struct Pods {
@@ -215,7 +215,7 @@ impl Pods {
         command
     }
 
-    /// Runs the command line in a pod, like `kubectl exec`.
+    /// Runs `ampora` with the arguments in `line` inside a pod, like `kubectl exec`.
     pub(super) fn exec(&self, pod: usize, line: &str) -> Result<String, String> {
         output(self.container_command(pod).args(line.split(' ')))
     }

@@ -100,7 +100,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
 }
 
 #[test]
-fn one_pod_with_tls_grows_to_three_and_refuses_another_secret() {
+fn one_pod_with_tls_scales_to_three_and_rejects_a_wrong_cluster_secret() {
     let release = Release::render(&format!("{EVERYTHING} --set replicas=1"));
     assert!(release.find("PodDisruptionBudget", "prod-ampora").is_none());
     let mut pods = Pods::new(release, "example.internal");

@@ -98,7 +98,7 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
         previous_max_order = tables
             .number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
         drop(cluster);
-        // simulate that leases changed often in the old cluster
+        // raise the fences, as if leases had often changed holders in the old cluster
         tables.sql("UPDATE history_lease SET fence = fence + 1000");
     }
 }
@@ -145,7 +145,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
 }
 
 #[test]
-fn a_pooler_is_sufficient_once_the_tables_exist() {
+fn export_works_through_a_pooler_once_the_tables_exist() {
     let server = Server::shared(Version::Distribution);
     let database = server.database();
     let pooler = server.pooler("transaction", 4);

@@ -32,7 +32,7 @@ fn lease(cluster: &Cluster, slot: u64) -> (u64, u64) {
     found.expect("set by the successful check")
 }
 
-/// Pauses the node that holds the lease. Returns the node, its fence, and a running node.
+/// Pauses the node that holds the lease. Returns that node's ID, its fence, and the ID of another, running node.
 fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
     eventually("the holder of the lease is paused", TIMEOUT, || {
         let (node, fence) = lease(cluster, 1);
@@ -59,7 +59,7 @@ fn audit_record_count(cluster: &Cluster, slot: u64) -> u64 {
 }
 
 #[test]
-fn each_record_is_written_once_while_the_lease_changes() {
+fn each_record_is_written_once_while_the_lease_changes_holders() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables {

@@ -7,7 +7,7 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::eventually;
 
-/// Waits until all nodes report that a node serves the agent.
+/// Waits until all nodes report the node in `slot` as the agent's owner.
 fn wait_for_owner(cluster: &Cluster, agent: &Agent, slot: u64) {
     let path = format!("/agents/{}", agent.uid);
     for observer in [1, 2, 3] {
@@ -79,11 +79,16 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
     cluster.kill(1);
     let from_other_nodes = items.iter().filter(|item| item["node"] != 1);
     let remaining = json!(from_other_nodes.collect::<Vec<_>>());
-    cluster.until(2, &path, "the part of the other nodes", |page| {
-        // a page is not complete while a node is unavailable
-        assert_eq!(page["complete"], false, "{page}");
-        (page["items"] == remaining).then_some(())
-    });
+    cluster.until(
+        2,
+        &path,
+        "the events stored on the surviving nodes",
+        |page| {
+            // a page is not complete while a node is unavailable
+            assert_eq!(page["complete"], false, "{page}");
+            (page["items"] == remaining).then_some(())
+        },
+    );
     cluster.start_again(1);
     wait_for_full_history(&cluster, "the complete history again");
 }

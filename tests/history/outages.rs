@@ -1,4 +1,4 @@
-//! Problems with Postgres while agents send reports: the server is stopped, frozen, disconnected, locked, filled and
+//! Tests outages while agents send reports: Postgres is stopped, frozen, disconnected, locked, filled and
 //! killed.
 //!
 //! Agents and operators must not be affected, the readiness report must contain the reason, and every event must be
@@ -23,7 +23,7 @@ struct Outage<'a, B, E> {
     tables: Tables<'a>,
     settings: &'a [&'a str],
     begin: B,
-    /// Texts of which the readiness report must contain one.
+    /// The readiness report must contain at least one of these strings.
     reasons: &'a [&'a str],
     responses: ExpectedResponses,
     end: E,
@@ -179,7 +179,7 @@ fn disk_is_full() {
     outage.run();
 }
 
-/// Minimum size limit of the spool, the files in which a node stores history until it is exported.
+/// Size limit of the spool in runs with few agents. The spool holds a node's history until it is exported.
 const SPOOL_BYTES: u64 = 16 << 20;
 /// Spool size per agent, which determines the limit in runs with many agents.
 const SPOOL_BYTES_PER_AGENT: u64 = 80_000;
@@ -191,7 +191,7 @@ const OVERSHOOT_BYTES: u64 = 12 << 20;
 const EFFECTIVE_BYTES: usize = 32 * 1024;
 
 #[test]
-fn unavailable_for_longer_than_the_spool_can_store() {
+fn unavailable_until_the_spool_overflows() {
     let (server, database) = start_postgres(&[]);
     let (tables, agents) = (tables(&server, &database), agent_count());
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);

@@ -28,7 +28,7 @@ impl Agent {
 }
 
 /// Connects an agent that receives a configuration, reports a problem, changes its labels and disconnects. Returns
-/// its instance UID.
+/// the agent's instance UID.
 fn run_agent_lifecycle(cluster: &Cluster) -> String {
     let hash = cluster.assign(1, "asked", "first: 1\n");
     let mut agent = Agent::connected("asked", cluster.node(1).opamp_addr);

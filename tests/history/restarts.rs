@@ -131,7 +131,7 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
 }
 
 #[test]
-fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
+fn disconnects_caused_by_a_shutdown_are_in_history_after_a_restart() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables {

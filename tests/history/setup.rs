@@ -14,7 +14,7 @@ use crate::support::postgres::PASSWORD;
 /// for Postgres would take 12 to 15 seconds.
 const CHANGE_TIME_LIMIT: Duration = Duration::from_secs(8);
 
-/// Number of attempts to make a change within that time, because a busy machine may pause.
+/// Number of attempts to make a change within [`CHANGE_TIME_LIMIT`], because a busy machine may stall.
 const ATTEMPTS_MAX: usize = 3;
 
 /// Returns the setting that connects a node to a database.
@@ -170,12 +170,12 @@ impl Cluster {
         );
     }
 
-    /// Checks that the last events of an agent can be read regardless of the state of Postgres, and that the page is
-    /// marked as complete only if Postgres responds.
+    /// Checks that the latest events of an agent can be read regardless of the state of Postgres, and that the page's
+    /// `complete` flag matches `responses`.
     pub(crate) fn assert_recent_events(&self, slot: u64, uid: &str, responses: ExpectedResponses) {
         let path = format!("/agents/{uid}/history?limit=5");
         // earlier events may only be in Postgres, but the agent reports a new one every second
-        eventually("the last event is available", TIMEOUT, || {
+        eventually("the latest event is available", TIMEOUT, || {
             let (status, page) = self.try_request(slot, Method::GET, &path, None);
             assert_eq!(status, 200, "{page}");
             match responses {

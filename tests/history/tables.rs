@@ -44,14 +44,14 @@ impl Tables<'_> {
         self.number("SELECT count(*) FROM pg_class WHERE relname = 'history_lease'") == 1
     }
 
-    /// Returns the number of events of a kind.
+    /// Returns the number of events of the given kind.
     pub(crate) fn events(&self, kind: &str) -> u64 {
         self.number(&format!(
             "SELECT count(*) FROM agent_status_history WHERE kind = '{kind}'"
         ))
     }
 
-    /// Waits until the table has this number of events of a kind.
+    /// Waits until the table has `events` events of the given kind, and asserts that it has no more.
     pub(crate) fn wait_for_events(&self, kind: &str, events: u64) {
         eventually("the events are in the table", 2 * TIMEOUT, || {
             (self.exist() && self.events(kind) >= events).then_some(())
@@ -145,7 +145,7 @@ impl Tables<'_> {
     }
 }
 
-/// Returns how many events a node has dropped for a reason.
+/// Returns how many events a node has dropped for the given reason.
 pub(crate) fn dropped(cluster: &Cluster, slot: u64, reason: &str) -> f64 {
     let name = format!("ampora_history_dropped_total{{reason=\"{reason}\"}}");
     cluster.metric(slot, &name)

@@ -32,7 +32,7 @@ impl Wire {
         // the thread ends with the test process
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                // a client whose connection is refused sees the end of the stream
+                // if relaying fails, the socket is closed and the client reads EOF
                 drop(relay(
                     client,
                     port,

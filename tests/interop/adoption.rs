@@ -25,7 +25,7 @@ service:
     traces: {receivers: [otlp], processors: [batch], exporters: [debug]}
 "#;
 
-/// Waits until the collector itself reports a configuration with this marker, and returns it with its secrets.
+/// Waits until the collector itself reports a configuration with this marker, and returns it unredacted.
 async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> String {
     let path = format!("/agents/{uid}/effective-config?raw=true");
     until(

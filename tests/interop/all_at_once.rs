@@ -11,11 +11,11 @@ use super::wait::until;
 /// Minimum duration of the test. Every fault happens at least once.
 const DURATION_MIN: Duration = Duration::from_secs(120);
 
-/// Time limit until all agents are connected and configured after a fault. The Node.js client waits for half a minute
-/// after a failure, and longer after the next one.
+/// Time limit for all agents to reconnect and be configured after a fault. The Node.js client backs off for 30 s after
+/// its first failure, and longer after the second.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// The setting of an overloaded server: it accepts one connection, so all other agents have to wait.
+/// Simulates overload: the server accepts only one connection, so all other agents have to wait.
 const OVERLOAD_SETTING: &str = "opamp.max_connections=1";
 
 /// Number of agents that report no rejection: the accepted agent, and Java over HTTP, which waits silently.
@@ -61,16 +61,16 @@ impl Clients {
         Self { agents, supervisor }
     }
 
-    /// Returns how often each agent has lost the server.
+    /// Returns the number of failed connections or requests for each agent.
     fn failures(&self) -> Vec<usize> {
         let agents = self.agents.iter();
         agents.map(|(agent, _)| agent.failures()).collect()
     }
 
-    /// Waits until at least `count` agents have lost the server again.
+    /// Waits until at least `count` agents have more failures than in `before`.
     async fn wait_for_failures(&self, before: &[usize], count: usize) {
         until(
-            "agents have lost the server",
+            "agents report connection failures",
             RECOVERY_TIMEOUT,
             async || {
                 let failures = self.failures();

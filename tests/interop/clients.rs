@@ -89,7 +89,7 @@ pub(crate) struct Supervisor {
     dir: PathBuf,
 }
 
-/// The settings in which supervisors of different tests differ.
+/// The supervisor settings that vary between tests.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) collector_version: CollectorVersion,
@@ -216,7 +216,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         self.count_in_output("Received restart command")
     }
 
-    /// Returns how often the collector ended immediately after its start.
+    /// Returns how often the collector exited right after starting.
     pub(crate) fn failed_starts(&self) -> usize {
         self.count_in_output("Agent process exited unexpectedly")
     }

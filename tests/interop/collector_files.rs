@@ -201,7 +201,7 @@ fn errors_are_confirmed_by_the_collector() {
 }
 
 #[test]
-fn unusual_spellings_are_accepted() {
+fn unusual_yaml_syntax_and_encodings_are_accepted() {
     let collector = build("collector").join("otelcol");
     let pipeline = "{receivers: [nop], exporters: [nop]}";
     let config = |receivers: &str, pipelines: &str| {

@@ -66,7 +66,7 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
     }
 }
 
-/// Waits until the agent reports that the desired configuration failed, with an error that contains `words`.
+/// Waits until the agent reports that the desired configuration failed, with an error that contains `error_text`.
 pub(crate) async fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
     let agent = testbed
         .wait_for_agent(uid, "the configuration has failed", POLL_TIMEOUT, |agent| {

@@ -31,7 +31,7 @@ pub(crate) fn assert_described(
     assert_eq!(labels["host.name"], agent["name"], "{agent:#}");
 }
 
-/// Checks that the components of the collector are available by kind.
+/// Checks that the API lists the collector's components, grouped by kind.
 pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
     let response = until("components are known", TIMEOUT, async || {
@@ -145,7 +145,7 @@ fn collector_config(dir: &Path) -> String {
 
 /// Assigns a configuration before the agent connects.
 ///
-/// Supervisors assemble their first configuration twice at the same time. If an offer arrives in between, they may
+/// At startup, a supervisor builds its configuration twice, concurrently. If an offer arrives in between, it may
 /// write the older configuration last and still report APPLIED. This cannot be detected from outside and is not a
 /// fault of the server, so the test is repeated.
 async fn check_preassigned_config(transport: Transport) {

@@ -8,7 +8,7 @@ use super::wait::TIMEOUT;
 
 const PAGE: &str = include_str!("../../docs/clients.md");
 
-/// Pipelines that complete an example that defines none.
+/// Pipelines to add to examples that define none.
 const PIPELINES: &str = "receivers: {nop: }
 exporters: {nop: }
 service:

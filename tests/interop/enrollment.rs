@@ -71,7 +71,7 @@ async fn check_enrollment(transport: Transport) {
     }
     testbed.wait_applied(uid, POLL_TIMEOUT).await;
 
-    // the agent can reconnect with the same token, although the token accepts no further agents
+    // the agent can reconnect with the same token, although the token's only use is spent
     let dir = supervisor.stop().await;
     testbed
         .wait_for_agent(uid, "the agent is disconnected", TIMEOUT, |agent| {

@@ -64,7 +64,7 @@ fn wait_for_only_agent(cluster: &Cluster) -> String {
 
 /// Requests a restart and kills the leader after it was accepted. The restart must still succeed.
 fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u64) {
-    // the leader is neither the owner of the agent nor the node that receives the request
+    // send the request to the agent's owner and make another node the leader, so that the owner survives the kill
     let receiver = owner;
     let leader = cluster.other_node(owner);
     if cluster.leader(owner) != leader {

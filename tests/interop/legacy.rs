@@ -43,7 +43,7 @@ fn first_message() -> Vec<u8> {
     .concat()
 }
 
-/// Returns the second message, which does not depend on the response: UID, sequence number 2, capabilities, and a
+/// Returns the second message, which is sent regardless of the reply: UID, sequence number 2, capabilities, and a
 /// healthy status.
 fn second_message() -> Vec<u8> {
     let uid = field(1, ULID.as_bytes());

@@ -16,17 +16,17 @@ use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 /// Number of polls to wait for. A server that wrongly repeats a rejected offer would have done so by then.
 const POLLS: f64 = 3.0;
 
-/// Number of checks without a message after which a client is idle.
+/// A client counts as idle after this many consecutive checks without a new message.
 const IDLE_CHECKS: u32 = 100;
 
 /// Time limit for agents that the server has asked to wait for up to a minute.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Time limit for a shutdown of the server. It is shorter than the time after which pings of the Java client end the
-/// connection.
+/// Time limit for a shutdown of the server. It expires before the Java client would close the connection itself because
+/// of an unanswered ping.
 const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Number of attempts on a busy machine.
+/// Number of attempts to shut down within [`STOP_TIMEOUT`], because a busy machine may stall.
 const STOP_ATTEMPTS: usize = 3;
 
 async fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
@@ -111,7 +111,7 @@ async fn check_server_restart(
     }
 
     let stopped = stop_server(testbed.server).await;
-    until("the agent has lost the server", TIMEOUT, async || {
+    until("the agent reports a failure", TIMEOUT, async || {
         let failures = agent.failures();
         (failures > 0).then_some(()).ok_or_else(String::new)
     })
@@ -204,8 +204,8 @@ clients! {
     java_http: Java over Http;
 }
 
-/// Checks that the disconnect message is processed. Python sends it twice, Go once over WebSocket, and Java once over
-/// both transports.
+/// Checks that the disconnect message is processed. Python sends it twice. Go sends it once (WebSocket only), and so
+/// does Java (on either transport).
 async fn check_disconnect(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start(&testbed, library, transport).await;
@@ -217,22 +217,22 @@ async fn check_disconnect(library: Library, transport: Transport) {
 }
 
 #[tokio::test]
-async fn the_disconnect_message_of_go_is_processed() {
+async fn the_disconnect_message_from_go_is_processed() {
     check_disconnect(Library::Go023, Transport::WebSocket).await;
 }
 
 #[tokio::test]
-async fn both_disconnect_messages_of_python_are_processed() {
+async fn both_disconnect_messages_from_python_are_processed() {
     check_disconnect(Library::Python, Transport::Http).await;
 }
 
 #[tokio::test]
-async fn the_disconnect_message_of_java_is_processed() {
+async fn the_disconnect_message_from_java_is_processed() {
     check_disconnect(Library::Java, Transport::WebSocket).await;
 }
 
 #[tokio::test]
-async fn the_disconnect_message_of_java_is_processed_over_http() {
+async fn the_disconnect_message_from_java_is_processed_over_http() {
     check_disconnect(Library::Java, Transport::Http).await;
 }
 
@@ -268,7 +268,7 @@ async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
             return;
         }
     }
-    panic!("the server waited {STOP_ATTEMPTS} times");
+    panic!("the shutdown timed out in all {STOP_ATTEMPTS} attempts");
 }
 
 /// Agents above the limit receive UNAVAILABLE in a message. They retry after the delay that the server or their library

@@ -116,7 +116,7 @@ impl Agent {
         Self::from_process(process, dir, library, transport)
     }
 
-    /// Starts an agent based on Go that uses TLS and trusts the authority in this file.
+    /// Starts a Go agent that uses TLS and trusts the certificate authority in the file `authority`.
     pub(crate) fn secure(dir: &Path, opamp: &str, transport: Transport, authority: &Path) -> Self {
         let scheme = match transport {
             Transport::WebSocket => "wss",

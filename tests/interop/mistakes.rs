@@ -9,7 +9,7 @@ use super::wait::{TIMEOUT, until};
 ///
 /// The collector then connects to the server with its supervisor's UID and sends nothing to the supervisor.
 #[tokio::test]
-async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
+async fn the_error_names_the_opamp_extension_if_a_collector_bypasses_its_supervisor() {
     let testbed = Testbed::new(&[]).await;
     let opamp = &testbed.server.opamp;
     let settings = Settings::new(opamp, Transport::WebSocket);

@@ -86,7 +86,7 @@ impl Process {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Returns its child processes in the order of their start.
+    /// Returns the PIDs of the child processes in ascending order, which is normally the order in which they started.
     pub(crate) fn children(&self) -> Vec<u32> {
         let parent = self.child.id().to_string();
         let mut children: Vec<u32> = fs::read_dir("/proc")

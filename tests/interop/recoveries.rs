@@ -20,13 +20,13 @@ async fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor
 }
 
 /// After a failure, the supervisor reports the previous version as applied. The server must report the agent as failed,
-/// and must not offer the version again.
+/// and must not offer the failed version again.
 #[tokio::test]
 async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
-    // The rollback is reported after this time. From 6 s on, the server assumes a slow start-up and retries once.
+    // The rollback is reported after this time. At 6 s or more, the server would assume a slow start-up and retry once.
     settings.apply_timeout = "4s";
     let (supervisor, uid) = start_configured(&testbed, &settings).await;
     // If the collector starts slowly, the first version is offered twice.
@@ -64,8 +64,8 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     );
 }
 
-/// Newer collectors report the original text in addition to the effective configuration. Its secrets must be hidden
-/// as well.
+/// Newer collectors report their original configuration file in addition to the effective configuration. Secrets must
+/// be redacted in both.
 #[tokio::test]
 async fn the_original_configuration_is_shown_without_its_secrets() {
     let testbed = Testbed::new(&[]).await;
@@ -148,7 +148,7 @@ mod nightly {
     }
 
     #[tokio::test]
-    async fn a_gate_restores_a_supervisor_that_keeps_a_failed_version() {
+    async fn a_gate_rolls_back_a_supervisor_that_keeps_a_failed_version() {
         check_failing_canary(&[]).await;
     }
 

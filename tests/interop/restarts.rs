@@ -19,7 +19,8 @@ fn stable_fields(agent: &Value) -> Value {
     stable
 }
 
-/// Like [`stable_fields`], for an agent that was restarted. Its supervisor then uses another port for the collector.
+/// Like [`stable_fields`], for a restarted supervisor. Omits the effective hash, because the supervisor writes a new
+/// port into the collector's configuration.
 fn stable_fields_after_restart(agent: &Value) -> Value {
     let mut stable = stable_fields(agent);
     let config = stable["config"].as_object_mut().unwrap();

@@ -12,7 +12,7 @@ use super::process::Process;
 use super::testbed::{Testbed, pipeline};
 use super::wait::{TIMEOUT, until};
 
-/// Time limit, ten times as long as on an idle machine.
+/// Time limit for the run: ten times its duration on an idle machine.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of agents.

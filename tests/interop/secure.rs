@@ -140,7 +140,7 @@ async fn a_go_agent_connects_by_https() {
     check_go_agent(Transport::Http).await;
 }
 
-/// A supervisor whose TLS handshake fails retries forever. The log of the node must contain the reason once.
+/// A supervisor whose TLS handshake fails retries forever. The node must log the reason only once.
 #[tokio::test]
 async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let (files, other_files) = (TlsFiles::new(), TlsFiles::new());

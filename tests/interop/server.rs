@@ -50,7 +50,7 @@ impl Server {
             let text = fs::read_to_string(dir.join("data/node.json")).unwrap_or_default();
             let node_info: Value =
                 serde_json::from_str(&text).map_err(|error| error.to_string())?;
-            // a killed node leaves a file with another process ID
+            // a killed node leaves its `node.json` behind, so check the process ID
             let pid = process.borrow().id();
             (node_info["pid"].as_u64() == Some(pid.into()))
                 .then_some(node_info)

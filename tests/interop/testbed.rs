@@ -137,8 +137,8 @@ impl Testbed {
     }
 }
 
-/// Replaces the lines `- name: KEY` and `value: VALUE`, with which newer collectors report attributes, by `KEY:
-/// VALUE`.
+/// Adds a line `KEY: VALUE` for each attribute. Newer collectors report an attribute as two lines, `- name: KEY` and
+/// `value: VALUE`; the new line replaces the second.
 fn join_attributes(text: &str) -> String {
     let mut joined = String::new();
     let mut name = None;

@@ -28,7 +28,7 @@ use tokio_tungstenite::{
 /// Time limit for all operations, generous enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the encoded first message of an agent whose instance UID consists of the byte `number`.
+/// Returns the encoded first message of an agent whose instance UID is the byte `number` repeated 16 times.
 pub(crate) fn first_message(number: u8) -> Vec<u8> {
     let message = wire::AgentToServer {
         instance_uid: vec![number; 16].into(),
@@ -107,7 +107,7 @@ async fn connect_tls_from(
         .expect("the handshake should end in time")
 }
 
-/// Returns the certificate of a listener.
+/// Returns the certificate that a listener presents, or `None` if the connection fails.
 pub(crate) async fn presented_certificate(
     endpoint: SocketAddr,
     authority: &str,
@@ -154,7 +154,7 @@ impl Socket {
     }
 }
 
-/// Sends bytes and returns everything until the server closes the connection.
+/// Sends bytes and returns all data received until the server closes the connection.
 pub(crate) async fn send_raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     let mut tcp = TcpStream::connect(endpoint).await.unwrap();
     tcp.write_all(bytes).await.unwrap();

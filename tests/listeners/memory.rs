@@ -19,7 +19,7 @@ async fn agents_are_refused_only_near_the_memory_limit() {
     let (_node, response) = first_poll(16 << 30).await;
     assert_eq!(response.status(), 200);
 
-    // A debug build needs more than 90 % of the lowest valid limit.
+    // 64 MiB is the lowest valid limit. A debug build already uses more than 90 % of it.
     let (node, response) = first_poll(64 << 20).await;
     assert_eq!(response.status(), 503);
     assert!(response.headers().contains_key("retry-after"));

@@ -47,7 +47,7 @@ fn request_with_id(id: &str, extra_headers: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Returns the client address of a request in the log.
+/// Returns the client address that was logged for the request with this ID.
 pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
     let line = eventually("the request in the log", TIMEOUT, || {
         let log = node.log();
@@ -75,7 +75,7 @@ pub(crate) fn wait_for_client_log(node: &Node, client: &str, expected_text: &str
 }
 
 #[tokio::test]
-async fn the_log_contains_operators_behind_a_trusted_proxy() {
+async fn the_address_of_an_operator_behind_a_trusted_proxy_is_logged() {
     let node = start(&TRUST_PROXIES);
     let endpoint = admin_addr(&node);
     let forwarded = "x-forwarded-for: 203.0.113.1, 192.0.2.8\r\n";
@@ -84,7 +84,7 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
         ("id-header", Vec::new(), forwarded, "192.0.2.8"),
         ("id-one", PROXY_V1.to_vec(), "", "192.0.2.7"),
         ("id-two", proxy_v2(), "", "2001:db8::7"),
-        // the client of the trusted proxy is not trusted itself
+        // `X-Forwarded-For` is ignored, because the address in the PROXY header is not a trusted proxy
         ("id-both", PROXY_V1.to_vec(), forwarded, "192.0.2.7"),
     ] {
         let response = send_raw(
@@ -118,7 +118,7 @@ async fn an_untrusted_client_cannot_set_another_address() {
 }
 
 #[tokio::test]
-async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
+async fn an_invalid_header_from_a_trusted_proxy_is_a_bad_request() {
     let home = Home::new();
     let node = start(&TRUST_PROXIES);
     let secure = home.start(&["opamp"], &TRUST_PROXIES);
@@ -139,7 +139,7 @@ async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
 }
 
 #[tokio::test]
-async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
+async fn the_address_of_an_agent_behind_a_trusted_proxy_is_logged() {
     let home = Home::new();
     let debug = ["--set", "log.level=ampora::opamp=debug"];
     let node = home.start(&["opamp"], &[&TRUST_PROXIES[..], &debug].concat());

@@ -49,7 +49,7 @@ fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
     })
 }
 
-/// Checks a WebSocket connection and polls of a client that pretends to have another address.
+/// Checks that WebSocket connections and polls pass through the proxy, and that the client's address is logged.
 async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
     let settings = tls_config(&home.authority.pem, &[&TLS13]);
@@ -79,7 +79,7 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     socket.request(1).await;
 }
 
-/// Checks a request of a client that pretends to have another address.
+/// Checks that API requests pass through the proxy, a forged `X-Forwarded-For` has no effect, and `/metrics` is hidden.
 async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let client = proxied_client(home, name, port);
     let url = format!("https://{name}:{port}/api/v1/groups/none");

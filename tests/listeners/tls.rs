@@ -112,7 +112,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     }
     let failures = "ampora_tls_handshake_failures_total{listener=\"opamp\"}";
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";
-    // The client sees the alert before the server counts the failure.
+    // The client receives the TLS alert before the server counts the failure.
     for name in [failures, refused] {
         let counted = async {
             while metric(&trusted, &node.admin_url, name)

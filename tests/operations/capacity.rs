@@ -28,7 +28,7 @@ fn assert_reaches<T>(
     wait_for(cluster, 1, "/capacity", |body| {
         names.iter().all(|name| share_of(body, name) >= Some(share))
     });
-    // An overloaded node can miss the time limit of one check.
+    // Retry, because an overloaded node may not respond before the command times out.
     eventually("`check capacity` names each resource", TIMEOUT, || {
         let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
         assert_eq!(code, Some(1), "{printed}");
@@ -65,7 +65,7 @@ mod nightly {
     }
 
     #[test]
-    fn memory_files_and_the_log_of_another_node_reach_their_limits() {
+    fn memory_open_files_and_the_log_reach_their_limits() {
         let mut cluster = Cluster::one_with(&["cluster.log_max_entries=1000"]);
         assert_reaches(&mut cluster, &["memory"], 1.0, |cluster| {
             join(cluster, "node.memory_limit_bytes=67108864")
@@ -101,7 +101,7 @@ mod nightly {
     }
 
     #[test]
-    fn postgres_and_the_clocks_reach_their_limits() {
+    fn postgres_usage_and_clock_skew_reach_their_limits() {
         let postgres = Server::start(
             Version::Distribution,
             Listen::Socket,
@@ -146,7 +146,7 @@ mod nightly {
     }
 
     #[test]
-    fn reports_reach_their_limit_when_the_log_stalls() {
+    fn report_lag_reaches_its_limit_when_the_log_stalls() {
         let mut cluster = Cluster::of_three();
         let _agents = simulate_agents(
             cluster.node(1),

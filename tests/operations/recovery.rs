@@ -104,7 +104,7 @@ mod nightly {
         cluster.net().isolate(3);
         cluster.put_group(1, "lost");
         cluster.kill(3);
-        // The relays recognize the processes of a node by this setting.
+        // The relays identify a node by `peer.listen` on its command line, so pass it to isolate this command too.
         let [listen, _] = cluster.net().settings(3);
         let (code, printed) = run_local(
             &cluster.home_of(3),

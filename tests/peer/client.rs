@@ -49,7 +49,7 @@ impl Key {
         }
     }
 
-    /// Returns the public key and the signature with which a new node proves its key in a TLS session.
+    /// Returns the public key and the signature that prove possession of this key in the TLS session `channel`.
     pub(crate) fn prove(&self, channel: &[u8; 32]) -> (Bytes, Bytes) {
         let public = self.pair.subject_public_key_info();
         let domain = b"ampora join: proof of a newcomer's key, 1\0";

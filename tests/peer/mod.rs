@@ -170,7 +170,7 @@ async fn check_keys(node: &Node, member: &Key) {
     );
     node.wait_for_refusals(&before, &[("key", 1)]).await;
 
-    // a TLS session cannot be resumed, because the client would not prove its key again
+    // a TLS session cannot be resumed, because the client would skip authentication
     let settings = as_node(member);
     let mut client = Client::open(node.address, settings.clone())
         .await
@@ -257,7 +257,7 @@ async fn check_frames(node: &Node, member: &Key) {
     node.wait_for_refusals(&before, &[("malformed", 3), ("oversize", 2)])
         .await;
 
-    // a client that disconnects within a frame is not counted
+    // a client that disconnects in the middle of a frame is not counted
     let before = node.refusals();
     let whole = frame(1, 1, &hello());
     for end in [1, 16, 17, whole.len() - 1] {
@@ -270,7 +270,7 @@ async fn check_frames(node: &Node, member: &Key) {
     assert_eq!(node.refusals(), before);
 }
 
-/// The owner of a join token authenticates with a key that is derived from its secret. Other keys are rejected.
+/// The owner of a join token authenticates with a key derived from the token's secret. Other keys are rejected.
 async fn check_join_tokens(node: &Node) {
     let bearer = Key::from_join_secret([3; 32]);
     node.trust.set_join_tokens(&[bearer.hash()].into());
@@ -345,7 +345,7 @@ async fn check_key_proofs(node: &Node, member: &Key) {
     let (public, signature) = own.prove(&channel);
     let before = node.refusals();
     let bad = [
-        // the key of another node, the signature of another session, and no proof
+        // another node's key, a signature for another session, and an empty proof
         (other.prove(&channel).0, signature.clone()),
         own.prove(&[0; 32]),
         (Bytes::new(), Bytes::new()),

@@ -23,7 +23,7 @@ use hyper::body::Incoming;
 use super::*;
 use crate::peer::node::{LISTENER_LOCK, TestHandler};
 
-/// Accepts any key. The parameter `text` of a request chooses the answer.
+/// Accepts any key. The query parameter `text` selects the response.
 struct HostileRegion {
     contact: String,
 }
@@ -85,7 +85,7 @@ async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> 
 }
 
 #[test]
-fn answers_of_a_region_are_bounded_and_refused_with_the_reason() {
+fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
     let _guard = LISTENER_LOCK.blocking_lock();
     let (us, runtime) = (Cluster::of_one(), tokio::runtime::Runtime::new().unwrap());
     let (key, trust, tasks) = (

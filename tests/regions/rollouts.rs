@@ -18,7 +18,7 @@ fn rollout_request(changes: &Value) -> Value {
 
 #[test]
 fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
-    // The scripted agents answer no pings while the test makes other calls.
+    // Use long intervals, because the test agents do not answer pings while the test makes other calls.
     let eu = Cluster::one_with(&[
         "opamp.ping_interval_seconds=3600",
         "opamp.heartbeat_window_seconds=3600",
@@ -67,7 +67,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         "{first}"
     );
     let id = first["id"].as_str().unwrap();
-    check_only_the_host_resumes_its_pause(&eu, &us, id);
+    check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, id);
     let sent = us.get(1, "/audit?action=region.send_version");
     let actor = format!("{}@us", column(&sent, "/actor")[0]);
     let actions = column(&eu.get(1, &format!("/audit?actor={actor}")), "/action").join(" ");
@@ -90,7 +90,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     );
 }
 
-fn check_only_the_host_resumes_its_pause(eu: &Cluster, us: &Cluster, id: &str) {
+fn check_a_local_pause_cannot_be_resumed_remotely(eu: &Cluster, us: &Cluster, id: &str) {
     let send_command = |from, command: &str| {
         post(
             from,

@@ -141,7 +141,7 @@ impl Fleet {
         fleet
     }
 
-    /// Lifts a quarantine or reverts a change.
+    /// Posts an action to the group, such as `quarantine/lift` or `revert`.
     pub(crate) async fn group_action(&self, action: &str) -> Value {
         self.request(Method::POST, &format!("/groups/all/{action}"), None)
             .await
@@ -208,7 +208,7 @@ impl Fleet {
         value.map_or(0.0, |value| value.parse().expect("should be a number"))
     }
 
-    /// Waits until a metric has a value. Gauges may be cached.
+    /// Waits until a metric equals `value`. Gauges may be cached, so a change can take time to appear.
     pub(crate) async fn until_metric(&self, name: &str, value: f64) {
         let deadline = Instant::now() + TIMEOUT;
         while self.metric(name).await != value {

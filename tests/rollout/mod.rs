@@ -87,7 +87,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
             group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
         })
         .await;
-    assert!(fleet.bad_offers() >= before + 3, "offered again");
+    assert!(fleet.bad_offers() >= before + 3, "should be offered again");
     let group = fleet.group_action("revert").await;
     assert_eq!((&group["next"], &group["settled"]), (&json!(null), &good));
     fleet.until_metric("ampora_config_quarantined", 0.0).await;
@@ -96,7 +96,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_makes_agents_unhealthy_is_reverted() {
-    // an agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
+    // An agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
     let args = ["--set", "rollout.confirm_timeout_seconds=10"];
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &args).await;
     fleet.create_version(BAD_CONFIG).await;
@@ -225,7 +225,7 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_below_the_failure_limit_is_rolled_back_when_all_its_agents_have_failed() {
+async fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agents_fail() {
     let args = ["--set", "rollout.confirm_timeout_seconds=1"];
     let fleet = Fleet::start_configured(1, Profile::Refusing, &args).await;
     fleet.create_version(BAD_CONFIG).await;

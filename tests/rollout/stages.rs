@@ -126,7 +126,7 @@ impl Rings {
         assert!(offers[0] > 0 && offers.ends_with(&[0, 0]), "{offers:?}");
     }
 
-    /// Returns how often each part of the agents has received the second version.
+    /// Returns how often each set in `agents` was offered the second version.
     fn offers(&self) -> Vec<u64> {
         let parts = self.agents.iter();
         parts.map(|part| part.summary().bad_offers).collect()
@@ -229,7 +229,7 @@ mod nightly {
     /// Unhealthy agents count as failed only after 30 s, so the faults occur between the offers and the decision to
     /// roll back.
     #[test]
-    fn a_stage_contains_a_version_while_the_leader_is_killed_and_a_node_is_cut_off() {
+    fn a_bad_version_stays_within_its_stage_despite_a_leader_crash_and_a_partition() {
         let mut rings = Rings::new(
             Cluster::three_on_a_net(&[]),
             &[1, 2, 3],

@@ -36,7 +36,7 @@ async fn a_quarantine_is_posted_again_after_a_failure() {
             .unwrap()
     };
     let (first, respond) = next_request().await;
-    // Sending fails if the request has timed out, which is a failure too.
+    // Sending fails if the request has already timed out, but the node retries after a timeout too.
     let _ = respond.send(StatusCode::BAD_GATEWAY);
     assert_eq!(next_request().await.0, first);
     assert_eq!(first["type"], "version.quarantined");

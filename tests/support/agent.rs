@@ -58,7 +58,7 @@ pub(crate) struct Agent {
     /// Whether the agent has resent its full state since the last offer. The server then repeats an offer that is not
     /// applied yet, and the repetition is not added to `offers`.
     resent_full_state: bool,
-    /// How often it received another instance UID.
+    /// How often the server assigned it a new instance UID.
     pub(crate) renamed: usize,
     /// How many restart commands it received.
     pub(crate) restarts: usize,
@@ -187,7 +187,7 @@ impl Agent {
         self.request(&message);
     }
 
-    /// Reports another value of the label `conf`.
+    /// Reports a new value for the label `conf`.
     pub(crate) fn report_label(&mut self, label: &str) {
         label.clone_into(&mut self.label);
         let message = self.message();
@@ -264,7 +264,7 @@ impl Agent {
         }
     }
 
-    /// Reads messages that the server has sent on its own.
+    /// Reads and handles unsolicited messages from the server.
     pub(crate) fn listen(&mut self) {
         let Link::Socket(socket) = &mut self.link else {
             return;

@@ -52,7 +52,7 @@ pub(crate) fn nginx(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         ("worker_processes auto", "worker_processes 2"),
         ("worker_rlimit_nofile 65536", "worker_rlimit_nofile 1024"),
         ("worker_connections 32768", "worker_connections 256"),
-        // requests to an IP address come from agents
+        // the test agents connect by IP address instead of by this name
         ("agents.example.com", "agents.example.com _"),
     ] {
         replacements.push((shipped.to_owned(), replacement.to_owned()));

@@ -53,7 +53,7 @@ pub(crate) struct Net {
     _runtime: Runtime,
 }
 
-/// The actual address of a node's peer listener, and the address of the relay that it advertises.
+/// The actual address of a node's peer listener, and its relay's address, which the node advertises instead.
 #[derive(Clone, Copy, Debug)]
 struct RelayRoute {
     real: SocketAddr,
@@ -149,7 +149,7 @@ async fn relay(
             let all_routes = routes.clone();
             let endpoints = [dialer, routes[&node].advertised];
             let found = tokio::task::spawn_blocking(move || find_owner(endpoints, &all_routes));
-            // connections that no node has opened are never interrupted
+            // a connection that was not opened by a node gets the sender 0, which is never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
             let Ok(outbound) = TcpStream::connect(routes[&node].real).await else {
                 return;

@@ -37,8 +37,8 @@ pub(crate) fn install() {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Writes a shipped configuration with other paths and addresses. The shipped configuration must contain every
-/// replaced text.
+/// Copies the shipped configuration `name` into `dir` and applies `replacements`. Panics if a text to be replaced
+/// is missing.
 pub(crate) fn write(dir: &Path, name: &str, replacements: &[(&str, &str)]) {
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("deploy/proxy")

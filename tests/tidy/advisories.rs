@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-/// Runs the check with a shell function instead of cargo-deny. Its commands `fetch` and `check` return these codes.
+/// Runs the check with a stub for cargo-deny, whose subcommands `fetch` and `check` exit with the given codes.
 fn check(fetch: u8, check: u8) -> (bool, String) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/advisories");
     let deny = format!("() {{ case $1 in fetch) return {fetch};; check) return {check};; esac; }}");

@@ -11,7 +11,7 @@ const QUERY_DIRS: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
 
 /// Returns the words in rules and dashboards that look like a metric of Ampora but are not declared.
 ///
-/// Recorded series are not reported, because their names contain colons.
+/// Series from recording rules are skipped, because their names have a colon after `ampora`.
 pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
     let file_at = |path: &str| tree.files.iter().find(|file| file.path == path);
     let names = file_at(NAMES_FILE).and_then(|file| file.text.as_deref());

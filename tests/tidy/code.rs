@@ -35,7 +35,7 @@ pub(crate) fn without_unit_tests(code: &str) -> &str {
         .unwrap_or(code)
 }
 
-/// Returns the lines, starting at 1, that contain a path such as `tokio::spawn` as a complete name.
+/// Returns the 1-based numbers of the lines that contain a path such as `tokio::spawn` as a complete name.
 pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
     let is_name = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     let contains_word = |line: &str| {

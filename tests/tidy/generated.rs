@@ -1,6 +1,6 @@
 //! Checks documents with a part that is generated from the code.
 //!
-//! The generated part lies between two marks and must be current.
+//! The generated part lies between two markers and must be current.
 //!
 //! Set `AMPORA_REWRITE` to update it, as `make fix` does.
 
@@ -11,7 +11,7 @@ use super::tree::root;
 const BEGIN: &str = "<!-- made from the code: make fix -->\n";
 const END: &str = "<!-- end -->";
 
-/// Returns the document with an updated generated part, or `None` if the marks are missing.
+/// Returns the document with an updated generated part, or `None` if the markers are missing.
 fn rewritten(document: &str, part: &str) -> Option<String> {
     let (before, rest) = document.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
@@ -21,7 +21,7 @@ fn rewritten(document: &str, part: &str) -> Option<String> {
 fn check(path: &str, part: &str) {
     let path = root().join(path);
     let document = fs::read_to_string(&path).expect("a readable document");
-    let current = rewritten(&document, part).expect("the document has both marks");
+    let current = rewritten(&document, part).expect("both markers should exist");
     if document == current {
         return;
     }

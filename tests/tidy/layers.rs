@@ -91,7 +91,7 @@ fn violations_with(path: &str, code: &str) -> Vec<String> {
 }
 
 #[test]
-fn an_import_from_below_is_found_in_every_spelling() {
+fn an_import_of_a_later_module_is_found_in_any_syntax() {
     for code in [
         "use crate::api::Api;",
         "use crate::{net::{a, b}, api};",
@@ -104,7 +104,7 @@ fn an_import_from_below_is_found_in_every_spelling() {
 }
 
 #[test]
-fn imports_from_above_and_submodules_of_the_same_name_are_accepted() {
+fn imports_of_earlier_modules_and_of_same_named_submodules_are_accepted() {
     assert_eq!(violations_with("src/api/b.rs", "use crate::net;"), [""; 0]);
     let code = "use crate::{net::{a, api}}; use super::api; // crate::api";
     assert_eq!(violations_with("src/net/b.rs", code), [""; 0]);

@@ -93,8 +93,8 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Returns whether a crate is a separate workspace. It cannot use the versions of the root manifest, and has a lock
-/// file of its own.
+/// Returns whether a crate is a separate workspace. Such a crate cannot inherit versions from the root manifest, and
+/// has its own lock file.
 fn is_separate_workspace(path: &str, text: &str) -> bool {
     path != "Cargo.toml" && text.lines().any(|line| line.trim() == "[workspace]")
 }

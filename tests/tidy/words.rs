@@ -57,7 +57,7 @@ fn lines_with_any(tree: &Tree, words: &[&str], fold: fn(&str) -> String) -> Vec<
     found
 }
 
-/// Returns whether a line contains a word that is not part of a longer one.
+/// Returns whether `line` contains `word` as a whole word.
 fn contains_word(line: &str, word: &str) -> bool {
     let is_name = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
     line.match_indices(word).any(|(at, found)| {

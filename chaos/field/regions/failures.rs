@@ -91,7 +91,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
         report,
         crowds,
     };
-    world.cut_one_node().await?;
+    world.cut_all_but_one_node().await?;
     world.slow_link().await?;
     world.cut_during_rollouts().await?;
     world.kill_region().await?;
@@ -189,8 +189,9 @@ impl World<'_> {
         );
     }
 
-    /// Cuts `us` off from two of the three nodes of `eu`, twice, so that it must switch nodes at least once.
-    async fn cut_one_node(&mut self) -> anyhow::Result<()> {
+    /// Leaves `us` only one reachable node of `eu`, first one and then another, so that `us` must switch nodes at least
+    /// once.
+    async fn cut_all_but_one_node(&mut self) -> anyhow::Result<()> {
         let since = async || named(&self.us.get("/regions").await, "eu")["since"].clone();
         let before = since().await;
         for cut in EU.windows(2) {
@@ -220,7 +221,8 @@ impl World<'_> {
         self.check_agents("a slow link", None).await
     }
 
-    /// Starts a bad and a good rollout from `us`, and cuts one direction right after each start.
+    /// Starts a bad and a good rollout from `us`, and right after each start cuts the link between `us` and `eu` in one
+    /// direction.
     async fn cut_during_rollouts(&mut self) -> anyhow::Result<()> {
         self.eu
             .until("/rollouts?state=open", |list| list["items"] == json!([]))

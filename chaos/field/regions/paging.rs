@@ -88,7 +88,7 @@ pub(crate) async fn merged_pages(
     Ok(())
 }
 
-/// Returns the uid and the region of every agent. A page that lacks a region is requested again.
+/// Returns the uid and the region of every agent. A page is requested again if any region failed to contribute to it.
 async fn read_all(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> {
     let (mut rows, mut continuation) = (Vec::new(), String::new());
     loop {

@@ -60,7 +60,7 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
     world.check_agents("the replacement", Some("eu")).await
 }
 
-/// Restores `ap` at its old address. It has a new key, so it must invite `us` again.
+/// Restores `ap` from a backup at its old address. The restored node has a new key, so it must invite `us` again.
 pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     let World { ap, us, report, .. } = world;
     let home = ap.home.join("restored");
@@ -106,7 +106,8 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
         .check_agents("a restore and a new invitation", Some("ap"))
         .await?;
 
-    // `us` finds the new nodes of `eu` only if it has their keys in its log. It starts while `ap` is down.
+    // Restart `us` to check that it stored the keys of the new `eu` nodes in its log. Restart `ap` after it, so that
+    // `us` starts while one of its regions is down.
     for region in [&mut world.us, &mut world.ap] {
         region
             .nodes

@@ -11,7 +11,7 @@ use crate::wait::{Stopwatch, until};
 /// Duration of a measurement.
 const WINDOW: Duration = Duration::from_secs(40);
 
-/// Log entries per second of an idle fleet: the leader's two periodic tick entries, plus a margin.
+/// The log counts as idle at or below this many entries per second: the leader's two ticks, plus a margin.
 const IDLE_ENTRIES_MAX: u64 = 4;
 
 struct Counters {
@@ -42,7 +42,7 @@ const IDLE_BYTES_MAX: u64 = 4_000_000;
 const SAMPLES: usize = 12;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Waits until everything that the connecting agents caused is written.
+/// Waits until the log and the disks are idle again after agents have connected.
 pub(crate) async fn wait_until_idle(testbed: &Testbed) -> anyhow::Result<()> {
     let mut last = 0;
     until("a quiet log", WAIT_LIMIT, async || {

@@ -9,10 +9,10 @@ use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{Stopwatch, seconds, until};
 
-/// Number of agents of the killed node that must restart.
+/// Number of the killed node's agents that are sent a restart instruction after they reconnect.
 const RESTARTED_AGENTS: usize = 20;
 
-/// How often the leader is killed.
+/// Number of times that the leader is killed.
 const LEADER_KILLS: usize = 3;
 
 /// Longest time until a simulated agent connects again, including the first attempt.

@@ -20,7 +20,7 @@ use crate::wait::{Stopwatch, seconds, until};
 /// Restarts per second during the test.
 const PER_SECOND: u32 = 20;
 
-/// Duration of the test before the cut, so that some restarts are in progress at that moment.
+/// How long restarts are requested before the cut, so that some are in progress when it happens.
 const BEFORE_CUT: Duration = Duration::from_secs(2);
 
 /// New agents that connect to the old leader after its liveness lease has expired.
@@ -118,7 +118,7 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
         .map(drop)
 }
 
-/// Returns the counters of the first small crowd of a node.
+/// Returns the counters of a node's original witnesses, excluding those that connected during a partition.
 fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
     let mut crowds_of_node = testbed
         .witnesses
@@ -142,7 +142,7 @@ fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
 async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Result<()> {
     let leader = testbed.leader().await?;
     let others = testbed.others(leader);
-    let majority = *others.first().context("no other node")?;
+    let majority_slot = *others.first().context("no other node")?;
     note(&format!("{}; the leader is node {leader}", cut.name));
     testbed.take_peak_counts();
     let lost = testbed.total(|crowd| crowd.connections_lost);
@@ -154,7 +154,7 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
 
     lab::cut(&cut.directions(leader, &others))?;
     let began = Stopwatch::now();
-    measure_first_write(testbed, cut, majority, round, began).await?;
+    measure_first_write(testbed, cut, majority_slot, round, began).await?;
     let lease_lost_after = until("the lease of the old leader ends", WAIT_LIMIT, async || {
         let now = self::lease_losses(testbed, leader).ok()?;
         (now > lease_losses).then(|| began.elapsed())
@@ -164,15 +164,15 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
         &format!("{}: time until its lease has ended", cut.name),
         &seconds(lease_lost_after),
     );
-    let late = check_old_leader(testbed, round, cut, leader, majority).await?;
+    let isolated = check_old_leader(testbed, round, cut, leader, majority_slot).await?;
 
     lab::heal()?;
     let healing = Stopwatch::now();
     let recovery_time = testbed.wait_until_recovered(WAIT_LIMIT).await?;
     until("offers to the waiting agents", WAIT_LIMIT, async || {
         let newcomers = testbed.witnesses.last()?.1.summary();
-        let offers_now = witness_counts(testbed, leader).offers;
-        let delivered = newcomers.offers_applied >= LATE_AGENTS as u64 && offers_now > late.offers;
+        let has_new_offer = witness_counts(testbed, leader).offers > isolated.offers;
+        let delivered = newcomers.offers_applied >= LATE_AGENTS as u64 && has_new_offer;
         delivered.then_some(())
     })
     .await?;
@@ -181,7 +181,7 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
         &format!("{}; {}", seconds(recovery_time), seconds(healing.elapsed())),
     );
     let responses = pace.stop().await?;
-    let results = dispatches::results(&testbed.operator, majority, &responses.accepted).await;
+    let results = dispatches::results(&testbed.operator, majority_slot, &responses.accepted).await;
     let sent = results.sent_ms_excluding(leader);
     testbed.report.record(
         &format!("{}: restarts on the other nodes before, during and after the cut: time from accepted to marked as sent, p50, p99, maximum", cut.name),
@@ -213,12 +213,12 @@ fn lease_losses(testbed: &Testbed, slot: u64) -> anyhow::Result<usize> {
     Ok(testbed.node(slot)?.log().matches(LEASE_LOST).count())
 }
 
-/// Measures how long it takes until the majority accepts one of the repeated writes, and reports the response to the
-/// first write, which is in progress when the leader is isolated.
+/// Sends writes to a node on the majority side and measures the time until one is accepted. Also reports the response
+/// to the first write, which is sent right after the leader is isolated.
 async fn measure_first_write(
     testbed: &mut Testbed,
     cut: Cut,
-    majority: u64,
+    majority_slot: u64,
     round: usize,
     began: Stopwatch,
 ) -> anyhow::Result<()> {
@@ -232,7 +232,7 @@ async fn measure_first_write(
                 let (operator, group) = (testbed.operator.clone(), format!("cut-{round}-{attempts}"));
                 let number = attempts;
                 attempts += 1;
-                calls.spawn(async move { (number, operator.write(majority, &group).await) });
+                calls.spawn(async move { (number, operator.write(majority_slot, &group).await) });
             }
             Some(Ok((number, response))) = calls.join_next() => {
                 if response.is_success() {
@@ -263,28 +263,28 @@ async fn measure_first_write(
     Ok(())
 }
 
-/// Checks how the old leader behaves after its lease has ended.
+/// Checks how the old leader behaves after its lease has ended. Returns the final counters of its witnesses.
 async fn check_old_leader(
     testbed: &mut Testbed,
     round: usize,
     cut: Cut,
     leader: u64,
-    majority: u64,
+    majority_slot: u64,
 ) -> anyhow::Result<Counts> {
-    let other = testbed.others(leader);
+    let others = testbed.others(leader);
     let before = witness_counts(testbed, leader);
-    let offers_before: u64 = other
+    let offers_before: u64 = others
         .iter()
         .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
     let late = crowds::witnesses(leader, LATE_AGENTS, 100 + round as u64).await?;
     testbed.witnesses.push((leader, late));
-    assign(testbed, majority, &format!("turn: {round}\n")).await?;
+    assign(testbed, majority_slot, &format!("turn: {round}\n")).await?;
     let refused = testbed.operator.write(leader, "never").await;
     let read = testbed.operator.get(leader, "/groups").await;
     tokio::time::sleep(OBSERVE_AFTER_LEASE_LOSS).await;
     let after = witness_counts(testbed, leader);
-    let offers_after: u64 = other
+    let offers_after: u64 = others
         .iter()
         .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
@@ -308,7 +308,7 @@ async fn check_old_leader(
         "≥ 4 each, > 0; 0; 0",
         replies >= 4 * WITNESSES as u64 && newcomers.replies > 0 && offers == 0 && after.lost == before.lost,
     );
-    let wanted = (WITNESSES * other.len()) as u64;
+    let wanted = (WITNESSES * others.len()) as u64;
     testbed.report.require(
         &format!(
             "{}: agents of the other nodes, of {wanted}, that were offered the newly assigned configuration",

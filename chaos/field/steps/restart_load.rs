@@ -1,5 +1,5 @@
-//! Requests a hundred restarts per second and measures how long they take to reach the socket, also while a node
-//! joins.
+//! Requests a hundred restarts per second and measures how long they take to reach the agent's socket, both in a stable
+//! cluster and while a node joins.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ pub(crate) async fn measure_restart_latency(testbed: &mut Testbed) -> anyhow::Re
     tokio::time::sleep(TEST_DURATION).await;
     let responses = pace.stop().await?;
     let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
-    let ages = LatencyHistogram::read_from(&testbed.operator, &slots).await;
-    report_latency(testbed, "100 restarts per second", &ages.since(&before));
+    let after = LatencyHistogram::read_from(&testbed.operator, &slots).await;
+    report_latency(testbed, "100 restarts per second", &after.since(&before));
     check_deliveries(testbed, "100 restarts per second", &responses, &results).await
 }
 
@@ -73,11 +73,11 @@ pub(crate) async fn add_learner_under_load(testbed: &mut Testbed) -> anyhow::Res
     testbed.wait_until_recovered(WAIT_LIMIT).await.map(drop)
 }
 
-fn report_latency(testbed: &mut Testbed, when: &str, ages: &LatencyHistogram) {
-    let (p50, p99) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
+fn report_latency(testbed: &mut Testbed, when: &str, latency: &LatencyHistogram) {
+    let (p50, p99) = (latency.quantile_ms(0.5), latency.quantile_ms(0.99));
     testbed.report.add_with_target(
         &format!("{when}: time from accepted to the socket, p50 and p99"),
-        &format!("{p50:.0} ms and {p99:.0} ms of {:.0}", ages.count()),
+        &format!("{p50:.0} ms and {p99:.0} ms of {:.0}", latency.count()),
         "p99 ≤ 50 ms",
         p99 <= TARGET_MS,
     );

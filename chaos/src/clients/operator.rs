@@ -1,8 +1,8 @@
 //! Simulated operators.
 //!
-//! They send requests to random nodes to create and assign configurations, instruct agents, and compare-and-set
-//! registers. A *register* is a group whose priority serves as a stored value. A request that receives no response is
-//! retried with the same idempotency key.
+//! They send requests to random nodes to create and assign configurations, to instruct agents, and to update registers
+//! by compare-and-set. A *register* is a group whose priority serves as a stored value. A request that receives no
+//! response is retried with the same idempotency key.
 
 pub(super) mod staged;
 
@@ -54,7 +54,7 @@ struct Operator {
     calls: u64,
 }
 
-/// Runs until the operator must stop.
+/// Runs an operator until fault injection ends.
 pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
     let mut operator = Operator {
         clients,

@@ -53,7 +53,7 @@ impl Reporter {
             sequence: 0,
             health_round: 1,
             healthy: true,
-            // an agent without any configuration would get the first version without slow start
+            // start with a configuration, because slow start does not hold back agents that have none
             applied: Bytes::from_static(b"earlier"),
             status: wire::RemoteConfigStatuses::Applied,
             started_ns: 1,

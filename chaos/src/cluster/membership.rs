@@ -57,8 +57,8 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
 
 /// Starts a second process from a copy of a running node's disk. In half of the runs, a firewall hides the original.
 ///
-/// A hidden original can only be detected by its lease, so the original is hidden only if it has registered and
-/// therefore has a lease.
+/// Behind a firewall, the original can be detected only by its liveness lease. The firewall is therefore used only if
+/// the original has registered and holds such a lease.
 pub async fn start_copy(mut environment: Environment) {
     let is_registered = environment.handle.with(|process| process.server.is_some());
     let is_hidden = environment.rng.chance(500) && is_registered;
@@ -94,7 +94,7 @@ async fn check(
     Ok(result)
 }
 
-/// The last entry in the log, or in an installed snapshot that is ahead of it.
+/// Returns the index of the last log entry, or of an installed snapshot if that is higher.
 async fn last_index(disk: &CrashKv) -> io::Result<u64> {
     let kv: Arc<dyn Kv> = Arc::new(disk.after_crash(0));
     let (flusher, _flushes) = Flusher::manual(kv.clone());
@@ -141,7 +141,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
         tasks.stopping(),
     );
     tasks.spawn(async move {
-        // while the cluster is being formed, this task would remove learners without a peer record
+        // wait until the cluster is formed, or `drive_members` would remove learners that have no peer record yet
         while log.view().fleet.peers().count() < nodes {
             tokio::time::sleep(PERIOD).await;
         }

@@ -49,8 +49,7 @@ const LIVENESS_TTL: Duration = Duration::from_millis(4_900);
 /// How long a named lease stays unassigned after its holder has failed.
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
-/// Log limits that are reached within seconds, so that every run contains purges, and snapshot transfers to nodes that
-/// fell behind.
+/// Log limits that are reached within seconds, so that every run purges the log and sends snapshots to lagging nodes.
 const LOG_LIMITS: LogLimits = LogLimits {
     bytes: 4 * 1024 * 1024,
     entries: 100,
@@ -67,7 +66,7 @@ pub struct Environment {
     pub clocks: Arc<Clocks>,
     /// The machine's disk.
     pub disk: CrashKv,
-    /// Whether flushes take long.
+    /// Whether the disk is stalling, which slows down flushes.
     pub is_stalling: Arc<AtomicBool>,
     /// The network between the nodes.
     pub network: Network,

@@ -1,9 +1,8 @@
 //! The invariant `acked_survives`: everything that was acknowledged to an operator survives any crash.
 //!
-//! The check runs when an entry is acknowledged. At that moment, the entry must be on the disks of a
-//! majority in such a way that no crash can remove it, either in the log or in the rows. Waiting for an actual crash
-//! would detect a violation only by chance. A disk whose log is longer is assumed to contain the entry, and so is a
-//! disk with an empty log.
+//! The check runs when an entry is acknowledged. At that moment, a majority of the nodes must have stored the entry
+//! durably, either in the log or in the rows. Waiting for an actual crash would detect a violation only by chance. A
+//! disk is assumed to contain the entry if its log reaches the entry's index or is empty.
 //!
 //! Entries may be purged from the log only if the rows on disk cover them. The check first reads a node's purged index
 //! and then the durable index of its rows, and neither index ever decreases. A correct purge is therefore never

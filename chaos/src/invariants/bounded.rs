@@ -1,9 +1,9 @@
 //! The invariant `bounded`: every queue, buffer and collection has a limit.
 //!
 //! Each component has tests for its own limits. This check detects leaks that stay below those limits: data left over
-//! from finished connections, calls, delivery state changes (marks) and log entries. It therefore uses the sizes that
-//! are expected for this small fleet with faults. A run of one minute would never reach the much larger limits of the
-//! product.
+//! from finished connections, calls, delivery state changes (marks) and log entries. Its thresholds are the sizes
+//! expected for this small fleet under faults, because a one-minute run would never reach the much larger production
+//! limits.
 
 use ampora_raft::ids::NodeId;
 
@@ -12,7 +12,7 @@ use crate::trace::Trace;
 /// Calls between nodes that wait for a response. Each node waits for a few responses from every other node.
 const CALLS_MAX: usize = 2_000;
 
-/// Agents in a registry: those of the run, and a few that are receiving another instance UID.
+/// Agents in a registry: those of the run, and a few extra while agents change their instance UID.
 const AGENTS_MAX: usize = 64;
 
 /// Timers: one for each agent, and outdated ones until they fire.
@@ -37,8 +37,8 @@ const TASKS_MAX: usize = 1_000;
 /// Unflushed batches of the store during the longest stall of the disk.
 const UNFLUSHED_MAX: usize = 2_000;
 
-/// Log entries. The log's limit counts twice: for entries found at startup and for new entries. The rest allows for
-/// entries that arrive while a snapshot waits for a stalled disk.
+/// Log entries: 100 (the log's limit) found at startup, 100 appended since then, and 300 that arrive while a snapshot
+/// waits for a stalled disk.
 const ENTRIES_MAX: usize = 100 + 100 + 300;
 
 /// The sizes of all collections of a node.
@@ -58,7 +58,7 @@ pub struct Sizes {
     pub marks: usize,
     /// Session changes that wait for the log.
     pub changes: usize,
-    /// Unread messages of other nodes.
+    /// Unread messages from other nodes.
     pub inbox: usize,
     /// Tasks of the machine.
     pub tasks: usize,

@@ -3,8 +3,8 @@
 //! Recovery means:
 //! - All nodes are voters and follow one leader.
 //! - Every agent is owned by the node to which it is connected, and its record matches its state.
-//! - Every agent runs the configuration that the fleet wants it to run.
-//! - No dispatch and no rollout is unfinished.
+//! - Every agent runs its desired configuration.
+//! - All dispatches and rollouts have finished.
 //!
 //! Recovery may take a minute, so the check cannot be made at a single moment. A run continues until no problem is
 //! left. A problem that remains at the end of the recovery period is a violation. If the check is too strict, runs

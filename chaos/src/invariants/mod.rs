@@ -70,7 +70,7 @@ struct State {
     stage: Option<StageBounds>,
 }
 
-/// A row before and after an entry, with the fleet before it.
+/// A row before and after an entry was applied, together with the previous state of the fleet.
 struct RowChange<'a> {
     trace: &'a Trace,
     handles: &'a [NodeHandle],
@@ -126,7 +126,7 @@ impl Oracle {
         if instructions.is_empty() {
             return;
         }
-        // the agent may have received another instance UID on this connection
+        // prefer the UID in the message, because the agent may have been assigned a new one since it connected
         let uid = recipient(bytes).unwrap_or(uid);
         let node = server.proposer.node;
         for instruction in instructions {
@@ -224,7 +224,7 @@ impl Oracle {
         bounded::check(&self.trace, sizes);
     }
 
-    /// Checks that the rows on disk of a node cover its purged log entries.
+    /// Checks that a node's durable rows cover every log entry that it has purged.
     pub fn check_purge(&self, node: NodeId, purged: u64, durable: u64) {
         acked_survives::check_purge(&self.trace, node, purged, durable);
     }

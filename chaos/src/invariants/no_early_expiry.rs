@@ -3,8 +3,8 @@
 //!
 //! The check runs at the moment when the first node applies the entry that ends the lease, because another node could
 //! act from then on. It uses the clock of the lease holder, and runs only if the clocks are within the drift bound. A
-//! node that is switched off does not act. For a paused or suspended node, it checks what the node would do if it
-//! continued at this moment.
+//! node that is switched off does not act. A paused or suspended node is judged by what it would do if it resumed at
+//! this moment.
 
 use ampora_raft::rows::Row;
 

@@ -4,8 +4,8 @@
 //! A *fence* is a number that increases with each new owner of an agent. An *epoch* is a number that increases each
 //! time a node registers.
 //!
-//! In the log, the fences of a session never decrease, and a batch takes effect only if its node epoch is live
-//! when the batch is applied.
+//! In the log, the fence of an agent never decreases. A node's batch of operations takes effect only if the node's
+//! epoch is still live when the batch is applied.
 //!
 //! For messages to agents, the check runs at the moment of sending. The node must have a session and a valid
 //! lease, and must not have applied an entry that ends the session. It does not matter whether another node has

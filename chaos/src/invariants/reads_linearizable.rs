@@ -8,7 +8,7 @@
 //! 2. A successful write directly follows the revision that it expected.
 //! 3. If call B starts after call A ends, B is not ordered before A. If B is a write, it is ordered after A.
 //!
-//! A call without a response counts only if its value is observed, and does not constrain the order.
+//! A write without a response counts only if another call observes its value. It does not constrain the order.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::trace::Trace;
 pub enum Op {
     /// Reads the value.
     Read,
-    /// Sets another value if the revision is unchanged.
+    /// Sets a new value if the register is still at the expected revision.
     Write {
         /// The expected revision.
         expected: u64,

@@ -9,7 +9,8 @@ use crate::trace::Trace;
 
 /// Maximum plausible downtime.
 ///
-/// It exceeds the length of a run plus all random clock jumps, because a majority of the clocks may jump alike.
+/// If a majority of the clocks jump by similar amounts, the jump may count as downtime. The limit therefore exceeds the
+/// length of a run plus all random clock jumps.
 const DOWNTIME_MAX_MS: u64 = 24 * 3_600_000;
 
 /// `confirmed_kept`: a member never takes part in Raft with a log that lacks entries which it has confirmed.

@@ -3,8 +3,8 @@
 //! The check compares the changes of each entry instead of whole fleets. It detects the first difference at the entry
 //! that caused it, and its cost depends only on the size of the change. The digest contains the log ID, so different
 //! entries at one index are detected even if their changes are equal, for example when a lost entry is replaced after
-//! a crash. At the end, whole fleets are compared, because snapshots skip entries. `liveness` checks that all nodes
-//! reach the same index.
+//! a crash. At the end, whole fleets are compared, because a node that installs a snapshot skips entries. `liveness`
+//! checks that all nodes reach the same index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

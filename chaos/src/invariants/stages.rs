@@ -1,7 +1,7 @@
-//! The invariants of staged rollouts, checked by what agents receive and run.
+//! The invariants of staged rollouts, checked against the versions that agents receive and run.
 //!
 //! - `stage_contained`: no agent outside the opened stage receives the version.
-//! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout is resumed.
+//! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout resumes.
 //!   The entry that labels the agent follows the pause in the log, so this also holds on partitioned nodes.
 //! - `rollback_reaches_all`: after a rollback, every agent runs the settled version.
 
@@ -15,7 +15,7 @@ pub struct StageBounds {
     pub hash: [u8; 32],
     /// The previous version, to which a rollback returns.
     pub settled: [u8; 32],
-    /// Agents below this number are in the stage.
+    /// Agents with a lower number than this are in the stage.
     pub covered: usize,
     /// During a pause, the number of the first agent that entered the stage after the pause began.
     pub paused_from: Option<usize>,

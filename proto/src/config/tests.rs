@@ -104,7 +104,7 @@ fn truncated_extended_or_unsorted_bytes_are_not_canonical() {
 
 proptest! {
     #[test]
-    fn files_survive_storage(list in prop::collection::btree_map(".{0,9}", (".{0,9}", prop::collection::vec(any::<u8>(), 0..40)), 0..6)) {
+    fn files_round_trip_through_the_encoding(list in prop::collection::btree_map(".{0,9}", (".{0,9}", prop::collection::vec(any::<u8>(), 0..40)), 0..6)) {
         let files = Files::new(list.into_iter().map(|(name, (content_type, body))| file(&name, &content_type, &body)).collect()).unwrap();
         let bytes = encode_files(&files);
         prop_assert!(bytes.len() <= ENCODED_BYTES_MAX);

@@ -22,7 +22,7 @@ fn length(bytes: &[u8]) -> u64 {
     u64::try_from(bytes.len()).unwrap_or(u64::MAX)
 }
 
-/// Combines both halves of the 128-bit product. The constant prevents a zero from absorbing the bytes that follow.
+/// Combines both halves of the 128-bit product. The XOR with `SEED` prevents zero from mapping to zero.
 fn fold(word: u64) -> u64 {
     let (low, high) = word.carrying_mul(FACTOR, 0);
     low ^ high ^ SEED.rotate_left(17)

@@ -43,7 +43,7 @@ fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedRe
 
 /// C-010, C-011, C-013.
 #[test]
-fn zero_padded_and_missing_headers_are_accepted() {
+fn the_header_may_be_zero_or_padded_or_missing() {
     let body = body(&heartbeat());
     let expected = Incoming {
         uid: UID,
@@ -162,7 +162,7 @@ fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     );
 }
 
-/// C-117: a health tree, a component tree and an attribute with 200 levels each.
+/// C-117: a health tree and an attribute value with 200 levels each.
 #[test]
 fn messages_that_nest_too_deeply_are_rejected() {
     let nest = |wrap: fn(Vec<u8>) -> Vec<u8>| (0..200).fold(Vec::new(), |inner, _| wrap(inner));
@@ -289,9 +289,9 @@ fn an_encoded_offer_can_be_appended_to_any_message() {
     assert_eq!(map["b"], file, "role stays empty (C-134)");
 }
 
-/// An assigned configuration without files is an empty map, which is present in the message (C-135).
+/// A configuration without files is encoded as an empty map instead of being omitted (C-135).
 #[test]
-fn an_empty_offer_is_explicit() {
+fn an_offer_without_files_contains_an_empty_map() {
     let bytes = encode_http(
         &wire::ServerToAgent::default(),
         Some(&encode_offer(&Files::default(), [1; 32])),

@@ -1,7 +1,7 @@
 //! Decides which agent keeps an instance UID that several agents use.
 //!
-//! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which are all
-//! arguments. The *holder* currently uses the uid. Earlier holders are *displaced*, and are remembered in
+//! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which the caller
+//! passes in. The *holder* is the agent that now uses the uid. Earlier holders are *displaced*, and are remembered in
 //! the order of their arrival. When one of them proves to be alive, it gets the uid back, and all that arrived after
 //! it are *newcomers*, which get uids of their own. So the first live agent ends up with the uid.
 //!
@@ -20,7 +20,7 @@
 //! | another connection | otherwise | `TakeOver`: the agent reconnected, or its old connection was half-open (C-272) |
 //!
 //! A pong on a displaced connection counts as a message without a description if that socket carries only this agent.
-//! An agent never loses its uid because its old socket is silent.
+//! Silence on an old socket never causes an agent to lose its uid.
 
 use super::{ALIAS_MS, CONTEST_MS, GRACE_MS, TAKEOVER_MS};
 use crate::session::ConnectionKey;
@@ -32,8 +32,8 @@ pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
 
 /// The maximum number of displaced agents, and of newcomers, per uid. Further clones are detected later.
 const REMEMBERED_MAX: usize = 128;
-/// How often an agent takes its uid back from other nodes before it yields. Without a limit, two agents that both
-/// appear to be first would take it from each other forever.
+/// How many times an agent may take its uid back from other nodes before it gets a new one. Without a limit, two agents
+/// that both appear to be first would take the uid from each other forever.
 const RECLAIMS_MAX: u8 = 3;
 /// After this many polls with a reused sequence number, their senders are asked to describe themselves.
 const REUSED_POLLS_THRESHOLD: u8 = 4;
@@ -146,8 +146,8 @@ struct Contest {
 }
 
 impl Contest {
-    /// Makes a displaced agent a newcomer. Properties that it shares with `keeper` or with an agent that may still
-    /// get the uid back do not identify it.
+    /// Makes a displaced agent a newcomer. It is later recognized by its socket or fingerprint, except for those that
+    /// it shares with `keeper` or with an agent that may still get the uid back.
     fn require_new_uid(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
         let is_unique = |fingerprint: &u64| {
             let mut others = self.displaced.iter().chain([keeper]);
@@ -300,7 +300,7 @@ impl Holder {
             })
     }
 
-    /// Makes the sender the holder. If the sequence continues, it is the same agent, with or without a description.
+    /// Makes the sender the holder. A sender without a description inherits the fingerprint if the sequence continues.
     fn hold(&mut self, sender: Sender) {
         let inherited = self.fingerprint.filter(|_| !sender.breaks_sequence());
         self.connection = Some(sender.connection);
@@ -357,7 +357,7 @@ impl Holder {
             return;
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
-        // Clones that started together use the same numbers, so one seems to continue the sequence of the other.
+        // Clones that started together use the same sequence numbers, so one seems to continue the other's sequence.
         let clone_index = self.find(|agent| {
             agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
         });

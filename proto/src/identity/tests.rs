@@ -300,7 +300,7 @@ fn a_closed_connection_is_not_displaced() {
 
 /// C-276: over HTTP, all polls of a uid have the same connection key, so only descriptions distinguish the agents.
 #[test]
-fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
+fn over_http_the_second_agent_gets_a_new_uid_when_the_first_returns() {
     let mut holder = Holder::default();
     assert_verdicts(
         &mut holder,

@@ -15,7 +15,7 @@ impl Session {
         self.drop_unassigned_pushes();
     }
 
-    /// Ends waiting pushes if no configuration is desired. A push needs an offer, and none will be made.
+    /// Ends waiting pushes if no configuration is desired, because there is then nothing to offer.
     pub(super) fn drop_unassigned_pushes(&mut self) {
         if self.offers.desired().is_none()
             && let Some(instructions) = &mut self.instructions
@@ -92,7 +92,7 @@ impl Session {
             .is_some_and(|queue| queue.cancel(id))
     }
 
-    /// Ends the session on this node and all waiting instructions.
+    /// Ends the session on this node, and ends all instructions that were not sent yet.
     ///
     /// `moved` means that the agent connected to another node. An agent may reconnect to any node after a restart, so a
     /// move counts as confirmation of the restart commands that were already sent.

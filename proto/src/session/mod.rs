@@ -86,7 +86,7 @@ pub struct Session {
     owned: bool,
     /// The reply to the newest message carried an offer. If the agent repeats that message, the offer is repeated too.
     reply_offered: bool,
-    /// The full state was requested, and the request still has to be pushed.
+    /// A request for the full state is waiting to be returned by `next_push`.
     full_state_due: bool,
     /// Digest of the component hash whose list was requested on this connection (C-257).
     requested_components: Option<u64>,
@@ -200,7 +200,7 @@ impl Session {
         }
     }
 
-    /// Returns the next message that the server sends on its own, over WebSocket only. Commands precede offers, and
+    /// Returns the next server-initiated message, over WebSocket only. Commands precede offers, and
     /// each is sent alone (C-240).
     pub fn next_push(&mut self, now_ms: u64) -> Option<Outgoing> {
         if !self.can_push() {
@@ -231,8 +231,8 @@ impl Session {
         })
     }
 
-    /// Requests a needed full state through [`Self::next_push`]. Returns `false` if it was already requested or is
-    /// not allowed.
+    /// Queues a request for the full state, which [`Self::next_push`] returns. Returns `false` if the request is not
+    /// needed, was made recently, or is not allowed.
     pub fn push_full_state(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
         let is_requested = self.can_push() && self.sequence.request_full_state(now_ms, allowed);
         self.full_state_due |= is_requested;
@@ -305,7 +305,7 @@ impl Session {
         events
     }
 
-    /// The last sequence number received. The next session continues from it after a clean end.
+    /// The last sequence number received. If this session ends cleanly, the next one continues from this number.
     pub fn last_sequence(&self) -> Option<u64> {
         self.sequence.last()
     }

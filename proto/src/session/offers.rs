@@ -1,8 +1,8 @@
 //! Decides which remote configuration to offer to an agent, and when. Configurations are identified by their hashes;
 //! the module never reads their content.
 //!
-//! The desired configuration is offered unless the agent reported its hash last (C-122), the hash failed on the agent
-//! (C-131), or it was already offered. An offer is repeated only in these cases:
+//! The desired configuration is offered unless it is the one that the agent last reported (C-122), it failed on the
+//! agent (C-131), or it was already offered. An offer is repeated only in these cases:
 //!
 //! | case | agents | delay |
 //! |---|---|---|
@@ -38,8 +38,8 @@ const OFFER_RETRY_UNREPORTED_MS: u64 = 30_000;
 const UNREPORTED_TRIES_MAX: u8 = 3;
 /// How long an agent must be healthy after a failure before the configuration is offered once more.
 ///
-/// A supervisor that falls back to the previous configuration reports this within 5 s. It must not be offered the
-/// failed configuration again.
+/// An agent also becomes healthy when its supervisor falls back to the previous configuration, and must not get a retry
+/// then. The delay leaves time for the report of the fallback, which arrives within 5 s.
 pub const RECOVERED_AFTER_MS: u64 = 6_000;
 
 /// The properties of an agent that affect offers.
@@ -60,8 +60,8 @@ impl Recipient {
 /// State of the single retry after a failure.
 ///
 /// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although the
-/// collector runs. When it is offered the same hash again, it reports APPLIED. However, it also reports APPLIED for a
-/// crashing collector, so the retry waits until the agent is healthy.
+/// collector runs. When the supervisor is offered the same hash again, it reports APPLIED. It does so even if the
+/// collector keeps crashing, so the retry waits until the agent is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recovery {
     /// The agent has not been healthy since the failure.
@@ -350,7 +350,7 @@ impl OfferState {
         }
     }
 
-    /// When an agent that runs a failed configuration counts as recovered.
+    /// Returns the time at which an agent that runs a failed configuration counts as recovered.
     fn recovered_at_ms(&self, failure: &FailedConfig) -> Option<u64> {
         let is_last_status =
             self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
@@ -394,7 +394,7 @@ impl OfferState {
         }
         let hash = self.desired?;
         let before = self.offered.filter(|offered| offered.hash == hash);
-        // The retry count is reset if a process used the configuration until it ended.
+        // Reset the retry count if the previous process applied the configuration and ran for a while.
         let before = before.filter(|offered| !offered.ran_before_restart(now_ms));
         let tries = before.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure
@@ -436,7 +436,7 @@ impl LastOffer {
         }
     }
 
-    /// Returns `true` if a process applied the offer and ran for a while before it restarted.
+    /// Returns `true` if the agent applied the offer and then ran for a while before restarting.
     fn ran_before_restart(&self, now_ms: u64) -> bool {
         let age_ms = now_ms.saturating_sub(self.at_ms);
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS

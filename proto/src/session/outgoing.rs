@@ -45,8 +45,8 @@ pub enum SessionEvent {
     FullStateRequested,
     /// The reply requests the component list.
     ComponentsRequested,
-    /// After the command was written, the agent became unhealthy and healthy again, reconnected, or restarted
-    /// (C-243).
+    /// After the restart command was written, the agent reconnected, began a new sequence, or became unhealthy and then
+    /// healthy again (C-243).
     RestartConfirmed(InstructionId),
     /// No sign of a restart was seen in time.
     RestartTimedOut(InstructionId),

@@ -16,7 +16,7 @@ pub const RESTART_CONFIRM_MS: u64 = 120_000;
 /// The result of a push is decided this long after it was written. The session cannot wait for a status instead,
 /// because a supervisor does not report an unchanged hash.
 pub const PUSH_CONFIRM_MS: u64 = 60_000;
-/// How much of an agent's error text an event carries: enough that secrets in it can be recognized and removed.
+/// The maximum length of an agent's error text in an event. It is long enough for redaction to recognize secrets.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
 /// The error that operators see when an offer exceeds the outbound limit.
@@ -118,7 +118,7 @@ impl InstructionQueue {
         Some((id, message))
     }
 
-    /// Drops the messages that the agent no longer supports after it announced a new list (C-247).
+    /// Drops the queued messages whose capability is not in the agent's new list of custom capabilities (C-247).
     pub(super) fn drop_unsupported_messages(&mut self, capabilities: &[String]) {
         let events = &mut self.events;
         self.messages.retain(|(id, message)| {
@@ -260,7 +260,7 @@ impl InstructionQueue {
         events.extend(self.pushes.drain(..).map(SessionEvent::PushUnconfirmed));
     }
 
-    /// Confirms all written restarts: a new connection or sequence shows that the agent restarted.
+    /// Confirms all written restarts. Called when a new connection or sequence shows that the agent restarted.
     pub(super) fn confirm_written_restarts(&mut self) {
         self.confirm(|sent| sent.written);
     }

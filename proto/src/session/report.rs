@@ -83,7 +83,7 @@ pub(super) fn is_complete(message: &wire::AgentToServer, capabilities: u64) -> b
 }
 
 impl Session {
-    /// Updates the session from the parts of a message, then moves them out.
+    /// Updates the session from the parts of a message, and returns those parts as a report.
     pub(super) fn apply_report(
         &mut self,
         message: wire::AgentToServer,

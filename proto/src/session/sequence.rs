@@ -33,7 +33,7 @@ impl Session {
         self.set_desired(None);
     }
 
-    /// Requests the full state with the next reply, even if it was just requested, possibly from another agent.
+    /// Requests the full state with the next reply, without a delay: the last request may have reached another agent.
     pub fn identify_sender(&mut self) {
         self.sequence.needs_full_state = true;
         self.sequence.wait_ms = 0;
@@ -53,7 +53,8 @@ impl Session {
 #[derive(Debug)]
 pub(super) struct SequenceTracker {
     last: Option<u64>,
-    /// Digest of the newest message. It is 0 before the first one, which at worst causes one unnecessary full report.
+    /// Digest of the newest message, or 0 before the session's first message. If that message repeats one from the
+    /// previous session, it counts as a gap, which at worst causes one unnecessary full report.
     digest: u64,
     /// Data of the agent is missing, so its full state is needed.
     needs_full_state: bool,
@@ -92,8 +93,8 @@ impl SequenceTracker {
         self.needs_full_state
     }
 
-    /// Notes a message. After a gap, the next number is compared with the new one, so that one gap causes one request
-    /// (C-099).
+    /// Notes a message. After a gap, counting continues from the number just received, so that one gap causes only one
+    /// request (C-099).
     pub(super) fn step(
         &mut self,
         number: u64,

@@ -54,7 +54,7 @@ impl DigestComparison {
         self.compare(|digests| digests.leader = Some(digest));
     }
 
-    /// Notes that the leader has another entry at an index that this node has committed.
+    /// Notes that the leader has a different entry at an index that this node has committed.
     pub(super) fn record_contradiction(&self, index: u64) {
         self.divergence.send_replace(Some(index));
     }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_id_contradicts_a_committed_entry() {
+    fn only_a_greater_log_id_at_a_committed_index_is_a_contradiction() {
         let contradiction_at = |prev, committed| {
             let append = AppendEntriesRequest {
                 vote: VoteOf::<TypeConfig>::new_committed(9, 1),

@@ -1,6 +1,6 @@
 //! Determines wall time from the clocks of a majority of voters.
 //!
-//! The clock of one node may be wrong by weeks. Deadlines must not depend on it, even if that node leads.
+//! The clock of one node may be wrong by weeks. Deadlines must not depend on that clock, even if it is the leader's.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::proposal::{NoteClock, Proposal};
 /// How long to wait for the clock of one member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Clocks that differ from the majority by more than this are reported in the log.
+/// A clock that differs from the majority by more than this is reported as wrong.
 const DIFFERENCE_MAX_MS: u64 = 60_000;
 
 /// The result of comparing the clocks of the voters.
@@ -27,7 +27,7 @@ pub struct ClockComparison {
     /// Nodes whose clocks differ from the majority by more than a minute, and by how many milliseconds they are
     /// ahead.
     ///
-    /// If no majority agrees, this contains all nodes that responded, unless they all agree.
+    /// If no majority agrees, this lists all nodes that responded, or none if their clocks all match this node's.
     pub wrong: Vec<(NodeId, i64)>,
 }
 

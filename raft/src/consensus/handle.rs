@@ -32,8 +32,8 @@ use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
 use crate::time::{Clock, Stamper};
 
-/// The maximum number of purge steps per period. Each step removes 4 MiB or 512 entries, so purging outpaces the log's
-/// growth.
+/// The maximum number of purge steps per [`STAMP_PERIOD`]. Each step removes 4 MiB or 512 entries, so purging outpaces
+/// the log's growth.
 const PURGE_STEPS: usize = 16;
 
 /// How often fleet time advances without proposals. This distinguishes a stalled leader from an idle one.
@@ -44,7 +44,7 @@ const STAMP_PERIOD: Duration = Duration::from_millis(500);
 pub struct ConsensusConfig {
     /// The node.
     pub node: NodeId,
-    /// The address for other nodes.
+    /// The address at which other nodes reach this one.
     pub address: String,
     /// The seed that randomizes election timeouts.
     pub seed: u64,
@@ -248,8 +248,8 @@ impl Consensus {
         }
     }
 
-    /// Advances fleet time without proposals, and keeps the log within its limits. Never returns; drop the future to
-    /// stop it.
+    /// Advances fleet time even when there are no proposals, and keeps the log within its limits. Runs until consensus
+    /// fails or the future is dropped.
     pub async fn drive_time(self) {
         let mut period = tokio::time::interval(STAMP_PERIOD);
         loop {
@@ -274,8 +274,7 @@ impl Consensus {
         for _ in 0..PURGE_STEPS {
             let purge_index = self.log_usage.lock().next_purge_index(purged);
             let purge_index = if mutants::is_active(Mutant::PurgeBeyondRows) {
-                // This deliberate bug, used in tests, simulates a snapshot that counts as durable as soon as it is
-                // taken.
+                // This deliberate bug, used in tests, treats a snapshot as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
                 Some(status.snapshot_index).filter(|index| *index > purged)
             } else {

@@ -1,6 +1,6 @@
 //! Limits the size of the log.
 //!
-//! The log keeps the entries that slightly delayed peers still need. It is purged in small steps, because consensus
+//! The log keeps the entries that slightly lagging peers still need. It is purged in small steps, because consensus
 //! waits for each step.
 
 use std::collections::VecDeque;
@@ -36,7 +36,7 @@ struct LogPosition {
 
 /// Counts the entries that this process has applied.
 ///
-/// The sizes of entries from before the start are unknown. These older entries count only toward the entry limit, and
+/// The sizes of entries from earlier runs are unknown. These older entries count only toward the entry limit, and
 /// are purged first. The log therefore does not grow with repeated restarts.
 #[derive(Debug)]
 pub(super) struct LogUsage {
@@ -69,7 +69,7 @@ impl LogUsage {
         self.last.index = index;
         self.last.bytes = self.last.bytes.saturating_add(bytes);
         let step_start = self.step_ends.back().copied().unwrap_or(first);
-        // If the log is small, its steps are smaller too.
+        // A low entry limit makes the steps smaller too.
         let step_entries = STEP_ENTRIES.min(self.limits.entries / 4).max(1);
         if self.last.bytes - step_start.bytes >= STEP_BYTES
             || self.last.index - step_start.index >= step_entries
@@ -91,7 +91,7 @@ impl LogUsage {
             return None;
         }
         if purged < first.index {
-            // Entries from before the start are purged in steps too.
+            // Entries from earlier runs are purged in steps too.
             return Some(first.index.min(purged.saturating_add(STEP_ENTRIES)));
         }
         self.step_ends.front().map(|end| end.index)
@@ -158,7 +158,7 @@ mod tests {
             }
             assert!(last - purged <= 1_000, "{} entries", last - purged);
         }
-        assert!(last - purged > 400, "entries for delayed peers are kept");
+        assert!(last - purged > 400, "entries for lagging peers are kept");
     }
 
     #[test]

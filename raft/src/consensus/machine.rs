@@ -295,7 +295,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
 
-    /// Takes a snapshot, and returns it after its rows are flushed. openraft may purge the log up to it.
+    /// Takes a snapshot and waits until its rows are flushed, because openraft may then purge the entries it covers.
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
         let snapshot = self.take_snapshot();
         if !mutants::is_active(Mutant::PurgeBeyondRows) {

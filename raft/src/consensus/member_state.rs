@@ -1,7 +1,7 @@
 //! Reports to a starting node what the other members have recorded about it, and readmits a node that lost log entries.
 //!
-//! The starting node checks whether another process still renews its liveness lease, and whether its log has all
-//! entries that it confirmed. If entries are missing, it leaves the voters and rejoins with an empty log.
+//! The starting node checks that no other process with its identity is renewing its liveness lease, and that its log
+//! has all entries that it confirmed. If entries are missing, it gives up its vote and rejoins with an empty log.
 
 use super::handle::Consensus;
 use super::propose::unexpected_response;
@@ -28,7 +28,7 @@ impl RaftRequest {
         Self(Request::BeginAgain)
     }
 
-    /// Returns `true` if a node whose log has not started must reject the request immediately.
+    /// Returns `true` if the receiver must reject the request immediately while its own log has not started.
     ///
     /// The requesting node waits for the response before it starts its own log, so two starting nodes would otherwise
     /// wait for each other.

@@ -1,6 +1,6 @@
 //! Changes the membership of the cluster: voters, learners and leadership.
 //!
-//! The leader carries out each change, whichever node receives the request. This module does not decide which changes
+//! Any node can receive a request, but the leader carries out the change. This module does not decide which changes
 //! to make; its callers do.
 
 use std::collections::{BTreeMap, BTreeSet};

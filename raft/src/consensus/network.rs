@@ -28,7 +28,7 @@ use crate::fleet::sizes::entry_bytes;
 use crate::ids::NodeId;
 use crate::rows::{Row, RowKey};
 
-/// The time limit for one part of a snapshot. After it, the whole snapshot is sent again.
+/// The time limit for one part of a snapshot. If it expires, the whole snapshot is sent again.
 const PART_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The extra time per row for the last part, whose response is sent after the snapshot is installed.

@@ -17,8 +17,8 @@ use crate::proposal::{NoteProgress, Proposal};
 /// How often to check whether there is something to record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to record progress. A new leader cannot detect that a member lost entries which it confirmed after the
-/// last record.
+/// How often to record progress. If a member loses entries that it confirmed after the last record, a new leader
+/// cannot detect the loss.
 const NOTE_PERIOD_MS: u64 = 10_000;
 
 /// How often to compute digests while the set of live nodes is unchanged. Each digest reads the whole fleet on every
@@ -77,8 +77,8 @@ impl RecordedProgress {
     }
 }
 
-/// Returns `true` if all live nodes run the same version. Versions may differ in how they apply an entry, so only
-/// then are digests comparable.
+/// Returns `true` if all live nodes run the same version. Digests are not comparable otherwise, because program
+/// versions may differ in how they apply an entry.
 fn all_run_same_version(fleet: &Fleet) -> bool {
     let mut versions = fleet
         .nodes()
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_requests_a_digest_first_and_records_it_once() {
+    fn a_new_leader_requests_a_digest_and_records_the_result_once() {
         let (mut recorded, fleet, status) =
             (RecordedProgress::default(), Fleet::default(), status());
         let mut next = |now_ms, own_digest| recorded.next(now_ms, &status, &fleet, own_digest);

@@ -28,7 +28,7 @@ pub struct AppliedState {
 type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
 impl AppliedState {
-    /// The state of a new cluster of one node whose data up to `index` was restored from elsewhere.
+    /// Returns the state of a new single-node cluster whose data was restored up to `index`.
     pub fn founded(node: NodeId, index: u64) -> Self {
         let last = LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::TERM, node.0), index);
         // There is no address: the listener is not open yet, and no other node needs it.
@@ -80,7 +80,7 @@ pub struct LoadedState {
     pub rows: Vec<(RowKey, Row)>,
 }
 
-/// Stores rows. Writes are asynchronous, because the log makes entries durable.
+/// Stores rows. Writes can be asynchronous, because each entry is already durable in the log.
 pub trait RowStore: fmt::Debug + Send + Sync + 'static {
     /// Reads all flushed rows.
     ///

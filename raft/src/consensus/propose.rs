@@ -18,7 +18,7 @@ use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Entry, Origin, Proposal, SessionOp};
 
-/// How long to wait for an outcome. Afterwards it counts as unknown.
+/// How long to wait for an outcome. After this time, the outcome is reported as unknown.
 pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long to keep waiting for the old leader after a leader change. Its response may be in transit.
@@ -136,8 +136,8 @@ impl Consensus {
         }
     }
 
-    /// Waits until another node has been the leader for a while. The connection to `leader` may be broken without any
-    /// error.
+    /// Returns shortly after another node has replaced `leader`. This ends a call whose connection to `leader` has
+    /// broken without reporting an error.
     async fn wait_for_other_leader(&self, leader: NodeId) {
         let mut metrics = self.raft.metrics();
         loop {

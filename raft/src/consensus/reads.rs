@@ -18,8 +18,8 @@ use crate::records::AuditRecord;
 use crate::rows::{Row, RowKey};
 
 impl Consensus {
-    /// Waits until this node has applied everything that was acknowledged anywhere before this call. Returns the
-    /// required index.
+    /// Waits until this node has applied everything that was acknowledged anywhere before this call. Returns the log
+    /// index that it waited for.
     ///
     /// # Errors
     /// If no leader has a quorum. Reads have no side effects.

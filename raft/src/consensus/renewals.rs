@@ -72,7 +72,7 @@ impl Renewals {
         }
     }
 
-    /// Takes the waiting renewals. If a node has several epochs, renewals of the older ones get `false`.
+    /// Takes the waiting renewals. Only each node's newest epoch is returned; older epochs are answered with `false`.
     fn take_newest(&self) -> Vec<PendingRenewal> {
         let pending = std::mem::take(&mut *self.pending.lock());
         let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
@@ -146,7 +146,8 @@ impl Consensus {
         }
     }
 
-    /// Returns `true` if leases can end. On a single node, no other node could take over.
+    /// Returns `true` if the cluster has several nodes and supports leases. A single node's lease never expires,
+    /// because no other node could take over.
     fn has_peers(&self) -> bool {
         let view = self.view.load();
         view.fleet.nodes().nth(1).is_some() && view.fleet.meta().feature_level >= LEASES_LEVEL

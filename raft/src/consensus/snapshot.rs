@@ -44,7 +44,7 @@ impl SnapshotData {
         }
     }
 
-    /// Returns all rows in key order, followed by those that are only on disk.
+    /// Returns the in-memory rows in key order, followed by those that are only on disk.
     ///
     /// # Errors
     /// If a row cannot be read.

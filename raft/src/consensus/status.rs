@@ -83,8 +83,7 @@ impl Consensus {
         }
     }
 
-    /// Returns the progress of all members from the leader. Returns `None` if there is no leader or no response in
-    /// time.
+    /// Asks the leader for the progress of all members. Returns `None` if there is no leader or no response in time.
     pub async fn progress(&self, within: Duration) -> Option<Progress> {
         let status = self.status();
         let leader = status.leader?;
@@ -132,7 +131,7 @@ impl Consensus {
                 metrics.last_quorum_acked.map(|acked| acked.elapsed())
             };
             // Right after a change of voters, openraft does not report the time of the last acknowledgement. The last
-            // contact is therefore stored, and stays valid when this node stops leading.
+            // known time is therefore stored. It is also used after this node has stopped leading.
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 let acked_ms = now_ms.saturating_sub(elapsed_ms).max(1);

@@ -160,10 +160,10 @@ pub enum MemberStep {
     AddLearner {
         /// The node.
         node: NodeId,
-        /// The address for other nodes, for display.
+        /// The address at which peers reach the node. It is only displayed.
         address: String,
     },
-    /// Sets the voters. They must already be members; other voters become learners.
+    /// Sets the voters. They must already be members. Current voters that are not in the set become learners.
     Vote(BTreeSet<NodeId>),
     /// Removes a voter or learner.
     Remove(NodeId),
@@ -183,7 +183,7 @@ pub struct Progress {
 /// One member's view of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {
-    /// Whether the responding member leads or follows a leader with a quorum.
+    /// Whether the responding member has a leader with a quorum. That leader may be the member itself.
     pub has_leader: bool,
     /// The highest log index that the requesting node has confirmed; 0 if unknown.
     pub confirmed_index: u64,

@@ -25,16 +25,15 @@ impl Fleet {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),
         };
-        // An advance of fleet time alone is a change too. Otherwise a restarted node would have an older time than
-        // the other nodes at the same index. The first entry always writes the `Meta` row, because loading requires
-        // it.
+        // Write the `Meta` row even if only fleet time advanced. Otherwise a restarted node would have an older time
+        // than the other nodes at the same index. The first entry always writes the row, because loading requires it.
         if self.meta != before || *before == FleetMeta::default() {
             cx.dirty(RowKey::Meta);
         }
         cx.finish(outcome)
     }
 
-    /// Returns the stored outcome of a repeated idempotency key, or performs the proposal.
+    /// Performs the proposal, or returns the stored outcome if its idempotency key was used before.
     fn perform_once<'a>(
         &mut self,
         cx: &mut Context<'a>,

@@ -12,9 +12,9 @@ pub(super) struct DesiredAssignment {
     pub(super) version: Option<VersionRef>,
     /// How the version is rolled out.
     pub(super) pace: Pace,
-    /// The version has a staged plan, which overrides the pace and is never restarted.
+    /// Whether the version has a staged plan. Such a plan overrides `pace` and `restarts_rollout`.
     pub(super) is_staged: bool,
-    /// The members of the group changed, so the rollout starts again.
+    /// Whether the rollout starts again because the members of the group changed.
     pub(super) restarts_rollout: bool,
     /// The current time, as `(fleet time, wall time)`.
     pub(super) now_ms: (u64, u64),

@@ -11,7 +11,7 @@ use crate::records::{Invitation, Region, Regions, Roster};
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Returns the name of this cluster and its connections to other clusters.
+    /// Returns the name of this cluster and its regions and invitations.
     pub fn regions(&self) -> &Arc<Regions> {
         &self.regions
     }
@@ -168,7 +168,7 @@ impl Regions {
         }
     }
 
-    /// Sets the name of this cluster, or checks that it matches `wanted`. No connected cluster may have the same name.
+    /// Sets the name of this cluster, or checks that it matches `wanted`. No region or invitation may have that name.
     fn set_or_check_name(&mut self, wanted: Option<&Arc<str>>) -> Result<(), RegionRejection> {
         let Some(name) = self.name.as_ref().or(wanted).cloned() else {
             return Ok(());

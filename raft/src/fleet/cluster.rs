@@ -25,7 +25,7 @@ impl Fleet {
         self.liveness(node).is_some_and(|stored| stored.draining)
     }
 
-    /// All leases that are held, or were not acquired again since their holder failed. Sorted by name.
+    /// All named leases, sorted by name. Includes those whose holder failed and that have no new holder yet.
     pub fn leases(&self) -> impl Iterator<Item = &Arc<Lease>> {
         (&self.leases).into_iter().map(|(_, lease)| lease)
     }
@@ -40,7 +40,7 @@ impl Fleet {
         self.is_live(lease.node, lease.epoch)
     }
 
-    /// Returns `true` if the lease is held under this fence. All operations under a lease require it.
+    /// Returns `true` if the lease is held under this fence. Every operation under a lease checks this.
     pub fn holds(&self, name: &str, fence: Fence) -> bool {
         self.lease(name)
             .is_some_and(|lease| lease.fence == fence && self.is_lease_held(lease))
@@ -99,7 +99,8 @@ impl Fleet {
         self.liveness.insert_cow(node, Arc::new(liveness));
     }
 
-    /// Renews the liveness of a registered node for one period, or until the next `Tick`.
+    /// Renews the liveness lease of a node that has just registered, for the duration of its last renewal. If no
+    /// `Tick` has included the node yet, its liveness record is removed instead.
     pub(super) fn renew_liveness(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let Some(stored) = self.liveness(node).map(|stored| **stored) else {
             return;
@@ -285,8 +286,8 @@ impl Fleet {
             .chain(progress)
     }
 
-    /// Loads a row of the cluster tables. Returns whether it was a duplicate, or `None` if it belongs to another
-    /// table.
+    /// Loads a row of the cluster tables. Returns whether it was a duplicate, or `None` if it is not a row of these
+    /// tables.
     pub(super) fn load_cluster_row(&mut self, key: &RowKey, row: Row) -> Option<bool> {
         Some(match (key, row) {
             (RowKey::Liveness(node), Row::Liveness(liveness)) => {

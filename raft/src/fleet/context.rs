@@ -142,7 +142,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Rejects a selector that is larger than any valid text can produce.
+/// Rejects a selector that is too large to have come from the parser.
 pub(super) fn check_selector_size(selector: &Selector) -> Result<(), Rejection> {
     if selector.bytes() > SELECTOR_BYTES_MAX {
         Err(Rejection::TooLarge("selector".into()))

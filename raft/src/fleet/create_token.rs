@@ -1,7 +1,7 @@
 //! `CreateToken` and `CreateEnrollmentToken`: create a token with a new id.
 //!
-//! The outcome contains the created token. A caller that retries a request with a new secret can therefore detect that
-//! the stored token has the earlier secret.
+//! The outcome contains the created token. If a caller retries a request with a newly generated secret, the outcome
+//! shows that the stored token still has the secret of the first attempt.
 
 use std::sync::Arc;
 

@@ -72,7 +72,7 @@ impl Fleet {
         }
     }
 
-    /// The first version of a group, for an agent without any configuration. Such an agent does not wait for the
+    /// Returns the version being rolled out if the agent has no configuration yet. Such an agent does not wait for the
     /// rollout, because it has no working configuration to lose.
     fn first_version<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
@@ -124,7 +124,7 @@ impl Fleet {
 }
 
 impl RolloutRecord {
-    /// Returns the index of the first opened stage that covers a member of the group.
+    /// Returns the index of the first opened stage that covers `agent`, which must be a member of the group.
     pub fn stage_of(&self, agent: &AgentRecord) -> Option<usize> {
         let mut stages = self.staged_plan()?.stages.iter().zip(&self.stages);
         let placement = placement(agent.uid, self.to.hash);
@@ -137,7 +137,7 @@ impl RolloutRecord {
 
 /// The position of an agent in the rollout of a version.
 ///
-/// It is deterministic, and differs between versions. It must not change.
+/// The position is deterministic, and differs between versions. The algorithm must never change.
 ///
 /// The 16 bytes of the uid and the 32 bytes of the hash are read as six little-endian numbers. Each is added to the
 /// state, multiplied by the odd 64-bit fraction of the golden ratio, and mixed with two shift-multiply rounds and a

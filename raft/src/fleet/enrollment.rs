@@ -163,7 +163,7 @@ impl Fleet {
             .insert_cow(Arc::clone(&token.id), Arc::new(token));
     }
 
-    /// Revokes a token. Its enrollments become void immediately, and as many are removed as this entry's row limit
+    /// Revokes a token. Its enrollments become void immediately. This entry removes as many of them as its row limit
     /// allows.
     pub(super) fn remove_enrollment_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         let Some(token) = self.enrollment_tokens.remove_cow(id) else {
@@ -183,8 +183,8 @@ impl Fleet {
     /// Removes up to `limit` enrollments of revoked tokens.
     ///
     /// Agents that never had a configuration or a label from an operator are removed too. The others keep the labels
-    /// of the token until they enroll with another token. Enrolling removes these labels, because an agent with the
-    /// new token could otherwise take over the uid together with the labels.
+    /// of the token until they enroll with another token. Enrolling removes these labels. Otherwise an agent with
+    /// any other token could obtain them by claiming the uid.
     pub(super) fn sweep_orphans(&mut self, cx: &mut Context<'_>, limit: usize) {
         for _ in 0..limit {
             let Some(token) = first(&self.derived.orphans) else {
@@ -193,9 +193,7 @@ impl Fleet {
             let Some(agent) = self.enrolled_with(&token).next() else {
                 return;
             };
-            if cx.rows_left() == 0
-                || self.has_only_token_labels(agent) && !self.evict_agent(cx, agent)
-            {
+            if cx.rows_left() == 0 || self.is_unmanaged(agent) && !self.evict_agent(cx, agent) {
                 return;
             }
             let binding = self.take_enrollment(cx, agent);
@@ -213,8 +211,8 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if the agent has nothing but the labels of its enrollment token.
-    fn has_only_token_labels(&self, agent: InstanceUid) -> bool {
+    /// Returns `true` if the agent never had a configuration, and all its server labels come from its enrollment token.
+    fn is_unmanaged(&self, agent: InstanceUid) -> bool {
         let (Some(record), Some(binding)) =
             (self.agent_record(agent), self.enrollments.get(&agent))
         else {

@@ -69,7 +69,7 @@ impl RolloutRecord {
 }
 
 impl Fleet {
-    /// Returns the gate that has to stop the rollout of a candidate now. `members` is the number of connected members.
+    /// Returns the exceeded gate, if any, that stops a candidate's rollout. `members` counts the connected members.
     ///
     /// Default plans have one limit for failed and unhealthy agents together.
     pub fn exceeded_gate(
@@ -134,8 +134,8 @@ impl Fleet {
         votes >= needed || !self.has_own_token(group)
     }
 
-    /// Returns `true` if the failure of an agent is to be stored. Each agent counts once, and guests can only fill
-    /// half of the list.
+    /// Returns `true` if an agent's failure should be added to the candidate's list of failures. Each agent counts
+    /// once, and guests can only fill half of the list.
     pub fn counts_failure(&self, group: &Group, candidate: &Candidate, uid: InstanceUid) -> bool {
         let failures = candidate.failed.len();
         let guest_limit = FAILURES_MAX / 2;
@@ -164,7 +164,7 @@ impl Fleet {
     }
 }
 
-/// The number of votes that quarantine a version in a group with this number of connected members.
+/// The number of votes needed to quarantine a version in a group with this number of connected members.
 fn votes_needed(rules: RolloutRules, candidate: &Candidate, members: u32) -> usize {
     let share = candidate
         .settled_at_ms

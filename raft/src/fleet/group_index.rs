@@ -29,7 +29,7 @@ type Candidates = Arc<BTreeMap<Rank, Arc<Group>>>;
 /// The label values that an agent needs in order to match. It must have all of them.
 type RequiredValues<'a> = BTreeMap<&'a Key, &'a str>;
 
-/// Groups by the keys that they compare, and by the hash of the required values.
+/// An index of groups, first by the label keys that their selectors compare, then by the hash of the required values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupIndex(Map<Vec<Key>, Map<u32, Candidates, CHUNK>, CHUNK>);
 

@@ -18,8 +18,12 @@ pub const MEMBERS_LEVEL: u16 = 3;
 
 /// From this level on, the log records which entries each member has confirmed, and digests of the fleet.
 ///
-/// In addition, reading secrets of configurations leaves an audit record, join tokens can be revoked, a node's claim of
-/// an agent contains the agent's first report, and agents that stay unhealthy with a version count as failures.
+/// In addition, at this level:
+///
+/// - Reading the secrets of a configuration leaves an audit record.
+/// - Join tokens can be revoked.
+/// - A node's claim of an agent contains the agent's first report.
+/// - Agents that stay unhealthy with a version count as failures.
 pub const SAFETY_LEVEL: u16 = 4;
 
 /// From this level on, the log holds what large installations need, such as other regions and scheduled backups.

@@ -70,7 +70,7 @@ impl Fleet {
         self.steer_rollout(cx, id, to)
     }
 
-    /// Steers a rollout for a local operator. A pause or a rollback ends the control of another cluster over it.
+    /// Steers a rollout for a local operator. A pause or a rollback takes control away from an invited cluster.
     pub(super) fn steer_locally(
         &mut self,
         cx: &mut Context<'_>,
@@ -94,7 +94,7 @@ impl Fleet {
         Ok(outcome)
     }
 
-    /// Cancels the rollouts of a removed invitation that have made no offer yet. The others continue.
+    /// Cancels each rollout of a removed invitation, unless the rollout has already made an offer.
     pub(super) fn cancel_invited_rollouts(
         &mut self,
         cx: &mut Context<'_>,

@@ -63,7 +63,7 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Returns the join token that is identified by this hash of a key.
+    /// Looks up a join token by the hash of the public key derived from its secret.
     pub fn join_token(&self, hash: &[u8; 32]) -> Option<&Arc<JoinToken>> {
         self.join_tokens().find(|token| token.hash == *hash)
     }

@@ -75,7 +75,7 @@ impl Fleet {
         }
         if head.removed.len() > REMOVED_MAX {
             let oldest = head.removed.remove(0);
-            // Ids that were dropped from the list stay reserved, in whatever order they were dropped.
+            // Never lower `removed_below`, so that all ids dropped from the list stay reserved.
             let is_lower = oldest.0 < head.removed_below;
             if !is_lower || self.meta.feature_level < MEMBERS_LEVEL {
                 head.removed_below = oldest.0;

@@ -47,8 +47,8 @@ pub const DISPATCHES_MAX: usize = 10_000;
 /// How far [`DISPATCHES_MAX`] may be exceeded while a large finished dispatch is being removed over several entries.
 pub const DISPATCHES_SLACK: usize = 1_000;
 
-/// The maximum number of stored deliveries. Four instructions to a fleet of 250 000 agents reach it, and take about 200
-/// MB.
+/// The maximum number of stored deliveries. This allows four dispatches to a fleet of 250 000 agents, and takes about
+/// 200 MB.
 pub const DELIVERIES_MAX: usize = 1_000_000;
 
 /// The longest expiry time that a dispatch can have: 7 days.
@@ -122,8 +122,8 @@ pub const ROLLOUT_RECORDS_MAX: usize = 10_000;
 /// How long a rollout is kept after its end, in fleet time: 90 days.
 pub const ROLLOUT_KEPT_MS: u64 = 7_776_000_000;
 
-/// The maximum number of agents in the first batch of a rollout. The batch exceeds ten agents only while none of them
-/// has polled.
+/// The maximum number of agents in the first batch of a rollout. The batch grows beyond ten agents only while none of
+/// its agents has polled the server.
 pub const FIRST_BATCH_MAX: usize = 80;
 
 /// The maximum number of stages in a rollout plan.
@@ -169,8 +169,8 @@ pub const ENROLLMENT_TOKENS_MAX: usize = 10_000;
 /// The highest number of uses of an enrollment token.
 pub const TOKEN_USES_MAX: u32 = 1_000_000;
 
-/// The maximum number of enrollments. It is four times a fleet of 250 000 agents, because the enrollment of a removed
-/// agent is retained.
+/// The maximum number of enrollments. It allows four per agent in a fleet of 250 000, because the enrollments of
+/// removed agents are retained.
 pub const ENROLLMENTS_MAX: usize = 1_000_000;
 
 /// The maximum number of enrollments that are retained for removed agents whose token has no use limit.
@@ -219,7 +219,7 @@ pub const AUDIT_RECORDS_MAX: u64 = 1_000_000;
 /// The maximum number of audit records that one entry can remove.
 pub const AUDIT_TRIM_MAX: u16 = 256;
 
-/// The longest time without a leader that is added to deadline time at once: 30 days.
+/// The maximum by which one period without a leader advances deadline time: 30 days.
 pub const DOWNTIME_MAX_MS: u64 = 2_592_000_000;
 
 /// The maximum size of an object in an audit record. Larger ones are replaced with their hash.

@@ -42,7 +42,7 @@ impl Fleet {
         Ok(Outcome::Deliveries { taken, more: false })
     }
 
-    /// Returns the delivery after the mark, or `None` if the mark is not allowed.
+    /// Returns the delivery with the mark applied, or `None` if the mark is not allowed.
     fn delivery_after_mark(
         &self,
         cx: &Context<'_>,

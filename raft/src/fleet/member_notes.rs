@@ -34,7 +34,7 @@ impl Fleet {
         })
     }
 
-    /// Returns the removed node with this key, or `None` if a current node has the same key because it joined again.
+    /// Returns the removed node that had this key, or `None` if that node has since joined again with the same key.
     pub fn removed_peer(&self, key: &[u8; 32]) -> Option<NodeId> {
         let removed = self.removed_peers().filter(|(_, other)| other == key);
         let last = removed.last().map(|(node, _)| node);

@@ -9,7 +9,7 @@
 //! functions in `tables`, which also update the indices and report the changed rows.
 //!
 //! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. To add a
-//! proposal, classify it in `Proposal::proposer`. If operators can make it, call
+//! kind of proposal, classify it in `Proposal::proposer`. If operators can make it, call
 //! `cx.audit(action, &target, before, after)` once after all checks, unless nothing changes. The values are
 //! [`audit::Json`]: use `Json::of(option)`, `Json::object([..])`, or add a `From` implementation to
 //! `audit/shapes.rs`.
@@ -182,8 +182,8 @@ struct Derived {
     postings: postings::Postings,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
-    /// Versions that are being rolled out or were rolled out last, and whose failures can be counted, with their
-    /// groups.
+    /// Pairs of a candidate version and its group. The candidate is the version of the group's current or latest
+    /// rollout, for which failures can be counted.
     candidates: Index<(ConfigHash, Arc<str>)>,
     /// API tokens by deadline.
     token_expiry: Index<(u64, Arc<str>)>,
@@ -210,7 +210,7 @@ pub struct Applied {
     pub outcome: Outcome,
     /// Notices of what changed. They wake the tasks that depend on the changed data.
     pub effects: Vec<Effect>,
-    /// Keys of rows in memory that were changed or removed, sorted and without duplicates. `dirty` and `puts` together
+    /// Keys of the changed or removed in-memory rows, sorted and without duplicates. `dirty` and `puts` together
     /// have at most 512 elements.
     pub dirty: Vec<RowKey>,
     /// Changes to rows that are only on disk; `None` removes the row.

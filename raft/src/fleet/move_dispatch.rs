@@ -1,4 +1,4 @@
-//! `MoveDispatch`: adds agents to a bulk action, releases their deliveries, or stops it.
+//! `MoveDispatch`: adds agents to a bulk action, releases their deliveries, or stops the action.
 //!
 //! A bulk action is an instruction to many agents. Its deliveries, one per agent, are held back until they are released
 //! for sending. No delivery is released before all of them exist, so that a request that fails halfway reaches no
@@ -87,7 +87,7 @@ impl Fleet {
         }
     }
 
-    /// Changes the progress of a bulk action. Other dispatches have none.
+    /// Changes the progress of a bulk action. Does nothing for other kinds of dispatches.
     pub(super) fn change_progress(
         &mut self,
         cx: &mut Context<'_>,

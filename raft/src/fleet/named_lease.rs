@@ -1,6 +1,6 @@
 //! `AcquireLease`, `ReleaseLease` and `UnderLease`: ensure that only one node performs a task at a time.
 //!
-//! A named lease needs no renewals of its own. It is valid until its holder restarts, dies or releases it. Each new
+//! A named lease needs no renewals of its own. It is valid until its holder releases it, restarts or dies. Each new
 //! holder gets a higher number, the fence, and proposals with an older fence are rejected.
 
 use std::sync::Arc;

@@ -42,7 +42,7 @@ impl Fleet {
                 confirmed.remove(node);
             } else if self.nodes.get(node).is_some() || self.peers.get(node).is_some() {
                 let entry = confirmed.entry(*node).or_default();
-                // Entries after this one cannot have been confirmed yet.
+                // A member cannot have confirmed an index beyond the entry that is being applied.
                 *entry = (*entry).max((*index).min(cx.index));
             }
         }

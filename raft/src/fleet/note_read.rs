@@ -1,4 +1,4 @@
-//! `NoteRead` and `NoteVersionRead`: record that an operator reads data whose secrets are not redacted.
+//! `NoteRead` and `NoteVersionRead`: audit an operator's access to unredacted data.
 //!
 //! The data is a report of an agent or a configuration version. The proposals only leave an audit record.
 

@@ -14,7 +14,7 @@ use crate::records::{AgentRecord, Silence};
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Returns the record that the agent has stopped sending messages, if the record belongs to its current session.
+    /// Returns the recorded silence of an agent, if it belongs to the agent's current session.
     pub fn silence(&self, agent: &AgentRecord) -> Option<Silence> {
         let silence = self.recorded_silence(agent.uid)?;
         (agent.session?.fence == silence.fence).then_some(silence)

@@ -1,4 +1,4 @@
-//! `NoteSnapshot`: records that an operator takes or reads a snapshot. It only leaves an audit record.
+//! `NoteSnapshot`: records that an operator takes or reads a snapshot. Its only effect is an audit record.
 
 use super::Fleet;
 use super::audit::Json;

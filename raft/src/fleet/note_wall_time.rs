@@ -21,7 +21,7 @@ impl Fleet {
         self.note_clock(cx, NoteClock { begins, wall_ms })
     }
 
-    /// Like [`Self::note_wall_time`], but with a time that does not depend on the clock of one node.
+    /// Like [`Self::note_wall_time`], but takes the wall time from `note`, where it is based on a majority of voters.
     pub(super) fn note_clock(&mut self, cx: &mut Context<'_>, note: NoteClock) -> Outcome {
         let previous = *self.downtime;
         let mut added_ms = 0;

@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Assign, PutGroup, Rendered};
 use crate::records::{Group, Pace, VersionRef};
 
-/// Returns `true`, unless the simulation has disabled slow start to verify that its checks detect this bug.
+/// Returns `true`, unless the simulation injects the bug `NoSlowStart` to verify that its checks detect it.
 fn is_pace_honored(_pace: &Pace) -> bool {
     !mutants::is_active(Mutant::NoSlowStart)
 }
@@ -96,7 +96,7 @@ impl Fleet {
         Ok(Outcome::Group { group, created })
     }
 
-    /// Returns the version that `request` would leave assigned to the group. The hash is that of the version's files
+    /// Returns the version that the group would be assigned after `request`. The hash is that of the version's files
     /// before variables are replaced.
     ///
     /// # Errors
@@ -155,8 +155,8 @@ impl Fleet {
     }
 }
 
-/// Rejects the change if the group has another revision. An expected revision of 0 means that the group must not
-/// exist.
+/// Rejects the change if the group's revision differs from the expected one. An expected revision of 0 means that the
+/// group must not exist.
 fn check_revision(stored: Option<&Group>, expected_revision: Option<u64>) -> Result<(), Rejection> {
     let current = stored.map_or(0, |group| group.revision);
     match expected_revision {

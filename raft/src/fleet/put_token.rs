@@ -15,7 +15,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
-        // A node that was removed while it started must not restore its token.
+        // A node that was removed during its startup must not recreate its own API token.
         if let Some(node) = token.node().filter(|node| self.is_removed(*node)) {
             return Err(Rejection::UnknownNode(node));
         }

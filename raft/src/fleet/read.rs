@@ -35,7 +35,7 @@ impl Fleet {
         self.agent_record(uid).filter(|agent| agent.is_described())
     }
 
-    /// Iterates over the agents with a description after `after`, sorted by uid.
+    /// Iterates over the agents that have a description, sorted by uid and starting after the uid `after`.
     pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<AgentRecord>> {
         self.agent_records(after)
             .filter(|agent| agent.is_described())
@@ -194,7 +194,7 @@ impl Fleet {
         self.deliveries.get(&(id, agent))
     }
 
-    /// Iterates over the deliveries of a dispatch after `after`, sorted by uid.
+    /// Iterates over the deliveries of a dispatch, sorted by uid and starting after the uid `after`.
     pub fn deliveries(
         &self,
         id: DispatchId,
@@ -270,7 +270,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the node is live and has not registered again since `epoch`. Sessions and leases from that
-    /// epoch are valid only while this holds.
+    /// epoch are valid only as long as this returns `true`.
     pub fn is_live(&self, node: NodeId, epoch: Epoch) -> bool {
         self.nodes
             .get(&node)

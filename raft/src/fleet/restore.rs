@@ -22,8 +22,8 @@ use crate::records::{
 };
 use crate::rows::RowKey;
 
-/// The amount that a restore adds to fences, epochs and the next node id. No cluster assigns this many values after a
-/// backup.
+/// The amount that a restore adds to fences, epochs and the next node id. It exceeds the number of values that the
+/// old cluster can have assigned since the backup.
 pub const RESTORE_OFFSET: u64 = 1 << 32;
 
 /// The parameters of a restore.
@@ -37,7 +37,7 @@ pub struct Restore {
     pub wall_ms: u64,
     /// Wall time of the backup. The agents' sessions are assumed to have ended then.
     pub backup_ms: u64,
-    /// The only node of the new cluster. Tokens that other nodes created themselves are removed.
+    /// The only node of the new cluster. The API tokens that other nodes created for themselves are removed.
     pub node: NodeId,
     /// The name of the backup, for the audit record.
     pub source: Arc<str>,

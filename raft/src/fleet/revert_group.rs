@@ -28,7 +28,7 @@ impl Fleet {
 
     /// Reverts a group for an operator. Rolls back the open rollout, or starts one to the previous version.
     ///
-    /// `action` is the action in the audit record.
+    /// `action` is the name under which the change is audited, such as `group.revert`.
     pub(super) fn revert_to_previous(
         &mut self,
         cx: &mut Context<'_>,
@@ -58,7 +58,7 @@ impl Fleet {
         Ok(self.revert_to(cx, action, stored, rollout, settled))
     }
 
-    /// Assigns `settled` to all members of the group at once. If it is `None`, removes the group's assignment.
+    /// Assigns `settled` to all members of the group at once. If `settled` is `None`, removes the assignment.
     pub(super) fn revert_to(
         &mut self,
         cx: &mut Context<'_>,

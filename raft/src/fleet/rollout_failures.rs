@@ -2,7 +2,8 @@
 //! which means that it is no longer offered.
 //!
 //! An agent counts as failed if it reports that the version failed, or stays unhealthy with it. If too many agents of
-//! a group fail during the rollout, the same entry quarantines the version, so that no further agent is offered it.
+//! a group fail during the rollout, the log entry that exceeds the limit also quarantines the version, so that no
+//! further agent is offered it.
 //!
 //! Once the version has settled (its rollout is complete), all agents may have it, and other causes of bad health
 //! become more likely, such as rebooting hosts. The failure limit then grows with the group. `apply` does not track the
@@ -30,7 +31,7 @@ const ROWS_PER_FAILURE: usize = 2 + AUDIT_ROWS;
 pub(super) struct ReportedFailure {
     hash: ConfigHash,
     text: Arc<str>,
-    /// Whether the agent had not failed with this version before.
+    /// Whether this is the agent's first failure with this version.
     is_first: bool,
 }
 
@@ -104,8 +105,8 @@ impl Fleet {
         }
     }
 
-    /// Stops counting the failure of an agent that now runs the version and is healthy, such as a collector that took
-    /// longer to start than its supervisor waits. The rollout keeps the error message.
+    /// Stops counting the failure of an agent that now runs the version and is healthy, such as a collector that
+    /// started only after its supervisor timed out. The rollout keeps the error message.
     pub(super) fn withdraw_failure(
         &mut self,
         cx: &mut Context<'_>,
@@ -190,8 +191,8 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Stops a running rollout although it has not exceeded any of its failure limits (gates). Returns `None` without a
-    /// change if no agent has failed.
+    /// Stops a running rollout although it has not exceeded any of its failure limits (gates). If no agent has failed,
+    /// changes nothing and returns `None`.
     pub(super) fn fail_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -284,8 +285,8 @@ impl Fleet {
         found.next().is_some_and(|(found, _)| *found == hash)
     }
 
-    /// Quarantines the candidate version. Its agents are offered the settled version, or the previous one if the
-    /// version had already settled.
+    /// Quarantines the candidate version. The group returns to its settled version, or to its previous version if the
+    /// candidate itself had already settled.
     fn quarantine(
         &mut self,
         cx: &mut Context<'_>,

@@ -17,7 +17,7 @@ use crate::selector::{Expr, Field, Key, Selector, Term, Test};
 #[derive(Debug)]
 pub struct Search<'a> {
     fleet: &'a Fleet,
-    /// An agent must match one of these; `None` for all agents.
+    /// An agent must match at least one of these selectors. `None` matches every agent.
     selectors: Option<Vec<&'a Selector>>,
     plan: Option<SearchPlan>,
 }
@@ -36,14 +36,14 @@ pub struct SearchStep<'a> {
 enum SearchPlan {
     /// Agents that are in the list of this term.
     One(TermHash),
-    /// Agents that are in all of these.
+    /// The intersection of the results of these plans.
     All(Vec<SearchPlan>),
-    /// Agents that are in at least one of these.
+    /// The union of the results of these plans.
     Any(Vec<SearchPlan>),
 }
 
 impl Fleet {
-    /// Searches for agents that match the selector, or for all agents.
+    /// Searches for agents that match the selector. `None` matches every agent.
     pub fn search<'a>(&'a self, selector: Option<&'a Selector>) -> Search<'a> {
         Search {
             fleet: self,
@@ -194,7 +194,7 @@ impl SearchPlan {
 }
 
 impl Derived {
-    /// Updates the index of an agent. `None` means that the agent does not exist.
+    /// Updates the indices after an agent changed. `old` is `None` for a new agent, and `new` for a removed one.
     pub(super) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         let undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());

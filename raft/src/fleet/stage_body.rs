@@ -1,5 +1,5 @@
 //! `StageBody`: stores one part of a body (the uploaded content of a configuration version). Parts can arrive in any
-//! order, and are only kept on disk.
+//! order, and are kept on disk, not in memory.
 
 use super::context::Context;
 use super::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_MAX};

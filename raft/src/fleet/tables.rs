@@ -14,7 +14,7 @@ use crate::records::{
 use crate::rows::{IdempotencyRow, RowKey};
 
 impl Fleet {
-    /// Returns the fleet's metadata for modification. `apply` detects the change and reports the row.
+    /// Returns the fleet's metadata for modification. `apply` detects the change and marks the row as dirty.
     pub(super) fn meta_mut(&mut self) -> &mut FleetMeta {
         Arc::make_mut(&mut self.meta)
     }
@@ -106,7 +106,7 @@ impl Fleet {
         }
     }
 
-    /// Stores the variables of a group, or removes the row if it is empty.
+    /// Stores the variables of a group, or removes the stored row if `row` is empty.
     pub(super) fn put_variables(
         &mut self,
         cx: &mut Context<'_>,
@@ -124,7 +124,7 @@ impl Fleet {
         };
     }
 
-    /// Stores a rollout. Its revision becomes the index of this entry.
+    /// Stores a rollout. Its revision is set to the index of the current log entry.
     pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
         rollout.revision = cx.index;
         let name = Arc::clone(&rollout.group);

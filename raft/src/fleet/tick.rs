@@ -1,7 +1,7 @@
 //! `Tick`: updates the liveness of all nodes in one entry, however many agents they own.
 //!
-//! An entry may change only a limited number of rows. If that is too few to mark all expired nodes dead, the next tick
-//! marks the rest. A renewal that is not rejected always takes effect.
+//! An entry may change only a limited number of rows. If the limit is reached before all expired nodes are marked
+//! dead, the next tick marks the rest. A renewal that is not rejected always takes effect.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::Liveness;
 
-/// The number of rows that change when a node is marked dead, apart from its named leases: the node and its liveness.
+/// The number of rows that change when a node is marked dead: the node and its liveness. Named leases are extra.
 const DEATH_ROWS: usize = 2;
 
 impl Fleet {
@@ -42,7 +42,7 @@ impl Fleet {
         Ok(Outcome::Ticked { fenced })
     }
 
-    /// Renews a lease. It never becomes shorter, whatever TTL the next leader uses.
+    /// Renews a node's lease. The expiry never moves earlier, even if a new leader uses a shorter TTL.
     fn renew(&mut self, cx: &mut Context<'_>, node: NodeId, ttl_ms: u64) {
         let lease = self.liveness(node).filter(|lease| lease.ttl_ms > 0);
         let granted = cx.time_ms.saturating_add(ttl_ms);

@@ -1,7 +1,7 @@
 //! `TransferLeader`: records an operator's request to transfer leadership.
 //!
-//! The fleet does not change. The node that made the proposal carries out the transfer, unless a later Raft term than
-//! the one in the outcome has begun.
+//! The fleet does not change. The node that made the proposal carries out the transfer, unless the Raft term has
+//! advanced past the term in the outcome.
 
 use super::Fleet;
 use super::audit::Json;

@@ -1,7 +1,7 @@
 //! Stores the variables of groups. *Rendering* replaces them in the files of a version, which is the *template*.
 //!
-//! An assignment refers to a version by the hash of its rendered files. To rollouts, quarantines and agents, a change
-//! of a value is therefore a new version like any other.
+//! An assignment refers to a version by the hash of its rendered files. Rollouts, quarantines and agents therefore
+//! treat a changed value like any other new version.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl Fleet {
         self.variables.get(group).map_or(&NONE, |row| &row.values)
     }
 
-    /// Returns the renderings with this hash whose template is stored. Visits every group that has variables.
+    /// Returns the renderings that have this hash and a stored template. Visits every group that has variables.
     pub fn renderings(&self, hash: ConfigHash) -> impl Iterator<Item = &Rendering> {
         let rows = (&self.variables).into_iter();
         rows.flat_map(|(_, row)| &row.renderings)
@@ -120,8 +120,8 @@ impl Fleet {
         }
     }
 
-    /// Restores the values of the version that a group was reverted to. Otherwise the next assignment would bring back
-    /// the values that the operator has just withdrawn.
+    /// After a revert, resets the group's variables to the values with which its version was rendered. Otherwise the
+    /// next assignment would reuse the values that were just reverted.
     pub(super) fn revert_variables(&mut self, cx: &mut Context<'_>, group: &Group) {
         let rendering = group
             .assigned()

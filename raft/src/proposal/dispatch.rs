@@ -14,7 +14,7 @@ pub struct CreateDispatch {
     pub target: Target,
     /// The capability bits that an agent needs.
     pub requires: u64,
-    /// The time until it expires, 1 to 604800 s. Values outside are clamped.
+    /// The time until the dispatch expires. It is clamped to between one second and seven days.
     pub expires_in_ms: u64,
 }
 
@@ -69,10 +69,10 @@ pub enum DispatchMove {
         batch: u32,
         /// The agents.
         agents: Vec<InstanceUid>,
-        /// All agents so far that were not healthy after their restart.
+        /// The agents of all batches so far that were not healthy after their restart.
         unhealthy: Vec<InstanceUid>,
     },
-    /// Fails the pending deliveries of these agents, unless they are connected.
+    /// Fails the pending deliveries of these agents, except for agents that are connected.
     Skip(Vec<InstanceUid>),
     /// Stops releasing held deliveries, and cancels those that are pending.
     Stop {

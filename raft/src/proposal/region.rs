@@ -1,4 +1,4 @@
-//! Changes to the connections with other clusters, which are called *regions*. Variants are only appended.
+//! Changes to the links to other clusters, which are called *regions*. Variants are only appended.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub struct ChangeRegion {
     pub step: RegionStep,
 }
 
-/// A change to the connection with one cluster.
+/// A change to the link to one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegionStep {
     /// Creates an invitation, or replaces one that has not been accepted.

@@ -23,7 +23,7 @@ pub struct StartRollout {
     pub plan: Option<Arc<StagedPlan>>,
     /// Wall time at which the plan's schedule first allows offers; `None` if it allows them now.
     pub held_until_ms: Option<u64>,
-    /// The open rollout that this one may end.
+    /// The open rollout that this one is allowed to replace.
     pub replaces: Option<RolloutId>,
 }
 
@@ -67,7 +67,7 @@ pub enum RolloutMove {
     },
     /// Settles the next version.
     Settle,
-    /// Only counts failures. If there are too many, the version is quarantined. Requires
+    /// Counts failures without advancing the rollout. If there are too many, the version is quarantined. Requires
     /// [`crate::fleet::SAFETY_LEVEL`].
     Count {
         /// Agents that stay unhealthy with the new version, at most [`crate::fleet::limits::FORGET_MAX`].
@@ -103,7 +103,7 @@ pub enum StageMove {
     EndSoak,
     /// Stops offers until this wall time, or allows them again.
     Hold(Option<u64>),
-    /// Makes the current stage wait for answers again, because some of its agents are held back.
+    /// Makes the current stage wait for answers again, because some of its agents have not been sent the version.
     Reopen,
 }
 
@@ -151,7 +151,7 @@ pub enum RolloutCommand {
     RollBack,
     /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
     Advance {
-        /// The index of the stage to close, or -1 before the first. If another one is current, nothing changes.
+        /// The index of the stage to close, or -1 if none has been opened. If it is not current, nothing changes.
         stage: Option<i8>,
     },
     /// Withdraws a rollout that has made no offer.

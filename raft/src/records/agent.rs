@@ -18,7 +18,7 @@ pub struct AgentRecord {
     pub description: Arc<Description>,
     /// Labels given by operators, sorted by key. They take precedence over reported labels with the same key.
     pub server_labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The last capability bits that were not 0.
+    /// The most recent nonzero capability bits that the agent reported.
     pub capabilities: u64,
     /// A summary of the agent's health; `None` until it reports any.
     pub health: Option<Health>,
@@ -102,7 +102,7 @@ impl Description {
         self.labels.iter().filter(|label| !label.is_cut())
     }
 
-    /// The keys of attributes that were cut. If there were many, some are missing.
+    /// The keys of attributes that were cut. The list is incomplete if many were cut.
     pub fn cut_keys(&self) -> impl Iterator<Item = &Arc<str>> {
         let truncated = self.labels.iter().filter(|label| label.is_cut());
         truncated.map(|label| &label.key)
@@ -157,12 +157,12 @@ pub struct ConfigState {
     pub reported_hash: Option<Vec<u8>>,
     /// The status reported for that hash.
     pub status: ConfigStatus,
-    /// The last hash that failed on this agent. It is not offered again while it is the desired one.
+    /// The hash of the last configuration that failed on this agent. It is not offered again, even if it is desired.
     pub failed_hash: Option<ConfigHash>,
     /// The error text of that failure, at most 512 bytes. It is kept when the agent reports a rollback.
     pub error: Arc<str>,
-    /// The last offer that was written to the agent. It is used instead of `reported_hash` if the agent cannot report
-    /// its status.
+    /// The hash of the last offer that was sent to the agent. It is used instead of `reported_hash` if the agent cannot
+    /// report its status.
     pub sent_hash: Option<ConfigHash>,
 }
 
@@ -256,7 +256,7 @@ pub struct AgentUpdate {
     pub health: Option<Health>,
     /// A new remote configuration status.
     pub config: Option<ConfigReport>,
-    /// The hash of an offer that was written.
+    /// The hash of an offer that was sent to the agent.
     pub sent_hash: Option<ConfigHash>,
     /// A new effective configuration.
     pub effective: Option<BodyHash>,

@@ -63,6 +63,6 @@ pub enum StopReason {
     Cancelled,
     /// Too many agents were not healthy after their restart.
     Unhealthy,
-    /// The node that received the request did not propose all agents. Nothing was sent.
+    /// The node that received the request did not finish adding its agents. Nothing was sent.
     Incomplete,
 }

@@ -13,7 +13,7 @@ pub struct Configuration {
     pub name: Arc<str>,
     /// The versions in ascending order. Numbers are never reused.
     pub versions: Vec<Arc<Version>>,
-    /// The number of the newest version, even if it was removed.
+    /// The number of the newest version, even if that version was removed.
     pub newest: u32,
 }
 

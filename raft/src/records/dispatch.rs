@@ -56,7 +56,7 @@ pub enum Action {
 pub enum Target {
     /// One agent.
     Agent(InstanceUid),
-    /// All agents that match when the expansion reaches them. It proceeds in the order of uids.
+    /// All agents that match when the expansion reaches them. The expansion proceeds in uid order.
     Selector(Selector),
     /// Agents whose deliveries are held until they are released. Requires [`crate::fleet::SAFETY_LEVEL`].
     Bulk(Box<Bulk>),

@@ -29,7 +29,7 @@ pub struct EnrollmentToken {
     pub created_by: Arc<str>,
 }
 
-/// The enrollment of an agent. The agent cannot use another token while this one exists.
+/// The enrollment of an agent. The agent cannot use another token while its current token exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrollment {
     /// The agent.

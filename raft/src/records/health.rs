@@ -24,7 +24,7 @@ pub struct Health {
     pub body: Option<BodyHash>,
 }
 
-// Both flags share the first byte of the encoding, which older versions read as the `bool` `healthy`.
+// `healthy` and `precedes_offer` share the first byte of the encoding. Older versions decode that byte as `healthy`.
 const UNHEALTHY: u8 = 0;
 const HEALTHY: u8 = 1;
 const UNHEALTHY_BEFORE_OFFER: u8 = 2;

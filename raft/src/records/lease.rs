@@ -22,6 +22,6 @@ pub struct Lease {
     pub not_before_ms: u64,
     /// Fleet time at which the lease was acquired.
     pub acquired_ms: u64,
-    /// How long no other node can acquire the lease after this holder fails.
+    /// How long other nodes must wait to acquire the lease after this holder fails.
     pub lock_delay_ms: u64,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RolloutId;
 
-/// The connections to other clusters. The row does not exist while it is empty.
+/// The links to other clusters. The row does not exist while it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Regions {
     /// The name of this cluster. It is fixed until the last region and invitation is removed.
@@ -115,7 +115,7 @@ pub struct Invitation {
 impl Invitation {
     /// The maximum length of the selector.
     pub const SELECTOR_BYTES_MAX: usize = 1024;
-    /// The maximum number of open rollouts of one cluster.
+    /// The maximum number of open rollouts that one invited cluster may have.
     pub const ROLLOUTS_MAX: usize = 32;
 
     /// Returns `true` if the key belongs to a node of the invited cluster.

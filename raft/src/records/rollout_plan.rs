@@ -118,7 +118,7 @@ impl PerGate {
 pub struct Gates {
     /// The limits as percentages of the agents covered so far, 0 to 100.
     pub percent: PerGate,
-    /// In a stage with fewer agents, a single agent that counts toward a gate is enough to stop the rollout.
+    /// If a stage has fewer agents than this, a single agent that counts toward a gate stops the rollout.
     pub min_agents: u32,
 }
 
@@ -152,7 +152,7 @@ pub struct ChangeWindow {
     pub days: [bool; 7],
     /// The opening time, in minutes after midnight.
     pub from_minute: u16,
-    /// The closing time. If it is before the opening time, it is on the next day.
+    /// The closing time. If it is before the opening time, the window closes on the next day.
     pub to_minute: u16,
     /// The IANA name of the time zone.
     pub time_zone: Arc<str>,

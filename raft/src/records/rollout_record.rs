@@ -1,7 +1,7 @@
 //! The records of rollouts: each describes one change of the version that a group runs.
 //!
-//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record names the agents that
-//! get the version first, and can stop offers. Records are kept when their agents and groups are removed.
+//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record lists the agents that
+//! get the version first, and its state can suspend offers. Records are kept when their agents and groups are removed.
 
 use std::sync::Arc;
 
@@ -101,12 +101,12 @@ pub struct OpenedStage {
     pub counts: RolloutCounts,
     /// The number of its agents that count toward each gate.
     pub counted: PerGate,
-    /// Fleet time since which the gates count: the opening of the stage, or the last resumption.
+    /// Fleet time since which disconnected agents are counted: the opening of the stage, or the last resumption.
     pub counted_since_at_ms: u64,
     /// Wall time since which unhealthy agents are counted: the latest stage opening, window opening or resumption.
     pub counted_since_ms: u64,
-    /// Whether the stage soaks again if agents are held back. This is allowed once, and once more for each pause,
-    /// because otherwise a soak time longer than the change window would never end.
+    /// Whether the stage may restart its soak time because a pause or the change window kept the version from some
+    /// agents. Allowed once, plus once per pause; otherwise a soak time longer than the change window would never end.
     pub may_reopen: bool,
     /// The failed and unhealthy agents in `counted`, each with its gate. At most
     /// [`crate::fleet::limits::FAILURES_MAX`].
@@ -136,7 +136,7 @@ pub enum StageState {
 /// The state of a rollout. Variants are only appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutState {
-    /// Agents are offered the version, or it has settled and its failures are still counted.
+    /// The version is being offered to agents, or the version has settled but failures are still being counted.
     Running,
     /// An operator or a gate paused the rollout. No further offers are made.
     Paused,
@@ -155,7 +155,7 @@ pub enum RolloutState {
 /// The progress of a rollout, as numbers of agents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutCounts {
-    /// Agents that the rollout addresses: members that accept configuration and are connected, or were sent the
+    /// Agents that the rollout targets: connected members that accept configuration, and members that were sent the
     /// version.
     pub agents: u32,
     /// Agents that reported the version as applied.

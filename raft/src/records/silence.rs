@@ -1,4 +1,4 @@
-//! Silence of connected agents. Heartbeats are not replicated, so the owner of an agent reports when they stop.
+//! Silence of connected agents. Heartbeats are not replicated, so an agent's owner reports when its heartbeats stop.
 
 use serde::{Deserialize, Serialize};
 

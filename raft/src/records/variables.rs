@@ -15,11 +15,11 @@ pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 pub struct GroupVariables {
     /// The values for the assigned version and for later assignments.
     pub values: Variables,
-    /// The renderings of the group's next, settled and previous version, for those that use variables.
+    /// One rendering for each of the group's next, settled and previous versions that uses variables.
     pub renderings: Vec<Rendering>,
 }
 
-/// The inputs from which any node can compute the files with this hash. The files are not stored.
+/// The inputs from which any node can recompute a rendered version. The rendered files are not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendering {
     /// The hash of the files with their variables replaced, as offered to agents.

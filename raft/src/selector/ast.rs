@@ -17,7 +17,7 @@ pub const TERMS_MAX: usize = 64;
 pub const VALUES_MAX: usize = 256;
 /// The maximum length of a pattern. Matching takes at most pattern × value steps.
 pub const PATTERN_BYTES_MAX: usize = 128;
-/// The maximum number of nodes: all terms, each with a `!` or parentheses on every level above.
+/// The maximum number of nodes in a tree. It allows every term to be nested to the maximum depth.
 const NODES_MAX: usize = TERMS_MAX * DEPTH_MAX;
 
 /// An expression.
@@ -265,8 +265,8 @@ impl fmt::Display for Expr {
             Self::Term(term) => term.fmt(f),
             Self::Not(child) => {
                 f.write_str("!")?;
-                // `!key` is an expression of its own. Other terms need parentheses, or they would read as `(!key) =
-                // value`.
+                // A bare key needs no parentheses after `!`. Other terms do, because `!key=value` could be read as
+                // `(!key)=value`.
                 let is_unambiguous = matches!(**child, Self::Everyone | Self::Not(_));
                 let exists = matches!(&**child, Self::Term(term) if term.test == Test::Exists);
                 if is_unambiguous || exists {

@@ -2,8 +2,8 @@
 //!
 //! Recursion is bounded by the depth of the tree. An absent key matches `!=`, `notin` and `!`.
 //!
-//! If some labels of an agent were cut (dropped because its record was too large), a missing label may be one of them.
-//! The comparison is then unknown, and an expression whose result depends on it does not match.
+//! If an agent's description was truncated to fit into its record, a missing label may have been dropped. A comparison
+//! of that label has an unknown result, and an expression that depends on that result does not match.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl Test {
 }
 
 impl Key {
-    /// The agent's value for this key: `Some(None)` if it is absent, `None` if it may have been cut.
+    /// The agent's value for this key: `Some(None)` if it is absent, `None` if truncation may have dropped it.
     pub fn value<'a>(&self, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
         value(self, agent)
     }

@@ -389,7 +389,7 @@ fn the_largest_selectors_fit_into_a_log_entry() {
     let stars = vec!["*"; SOURCE_BYTES_MAX / 2].join(",");
     assert!(
         Selector::parse(&stars).is_err(),
-        "more nodes than an encoded tree has"
+        "the selector exceeds the limits of an encoded tree"
     );
     let values = vec!["b"; VALUES_MAX].join(",");
     let lists = vec![format!("a in({values})"); 7].join(",");
@@ -403,7 +403,7 @@ fn the_largest_selectors_fit_into_a_log_entry() {
 }
 
 #[test]
-fn encoded_trees_without_a_corresponding_text_are_rejected() {
+fn encoded_trees_that_the_parser_cannot_produce_are_rejected() {
     let term = |test| {
         EncodedNode::Term(Term {
             key: Key::Label("a".into()),

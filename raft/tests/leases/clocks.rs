@@ -45,7 +45,7 @@ pub(crate) struct Clocks {
 
 impl Clocks {
     pub(crate) fn new(rng: &mut Rng, drift_ppm: u64) -> Self {
-        // Violations are most likely at the limits of the range.
+        // Prefer the slowest and fastest rates, which are the most likely to cause violations.
         let rate_ppm = match rng.within(0, 4) {
             0 | 1 => 1_000_000 - drift_ppm,
             2 => 1_000_000 + drift_ppm,

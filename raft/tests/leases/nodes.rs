@@ -27,7 +27,7 @@ pub(crate) struct Node {
     /// When the current registration request times out.
     pub(crate) registering_until: u64,
     lease: LeaseClock,
-    /// The end of the lease if it is counted from the response. Only used if `CountFromRequest` is disabled.
+    /// The end of the lease if it is counted from the response. Only used with `DisabledRule::CountFromRequest`.
     valid_from_response_until_ms: u64,
     pub(crate) owns: BTreeMap<Resource, Fence>,
     pub(crate) next_renewal_ms: u64,

@@ -91,7 +91,7 @@ pub(crate) struct World {
     rng: Rng,
     drift_ppm: u64,
     disabled_rule: DisabledRule,
-    /// Scales the probability of each failure, in tenths. At a low rate, leases can expire undisturbed.
+    /// Scales the probability of each failure, in tenths. A low rate lets leases expire before the next failure.
     fault_rate: u64,
     /// True time in milliseconds, which no node can observe.
     now: u64,
@@ -109,8 +109,8 @@ pub(crate) struct World {
     replica: Fleet,
     /// Committed entries that `replica` has not applied yet.
     replica_backlog: VecDeque<(u64, Entry)>,
-    /// The smallest difference so far between fleet time and the fastest possible clock. If the difference grows, fleet
-    /// time runs too fast.
+    /// The minimum so far of fleet time minus the time on the fastest possible clock. A later value above this minimum
+    /// means that fleet time runs too fast.
     min_time_offset_us: i64,
     /// The fence of the last accepted write under each named lease.
     last_write_fences: BTreeMap<&'static str, u64>,

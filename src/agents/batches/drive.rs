@@ -27,7 +27,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
 impl Batcher {
-    /// Returns for how many milliseconds the oldest report has been due.
+    /// Returns how overdue the oldest pending report is, in milliseconds.
     pub fn lag_ms(&self, now_ms: u64) -> u64 {
         let due_ms = self.queue.lock().reports.next_due_ms();
         due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms))

@@ -120,8 +120,8 @@ impl Batcher {
 
     /// Queues a claim. The receiver fails if the node stops first.
     ///
-    /// The agent's reports are held until [`Self::claim_settled`], because their connection may
-    /// have closed by the time the claim is granted.
+    /// The agent's reports are held until [`Self::claim_settled`]. If the agent disconnects before the claim is
+    /// granted, they may be outdated and must be discarded.
     pub fn claim(
         &self,
         uid: InstanceUid,
@@ -174,7 +174,7 @@ impl Batcher {
         self.queue.lock().reports.drop_pending(uid)
     }
 
-    /// Queues the release of a session, after the agent's pending reports.
+    /// Queues the agent's pending reports, followed by the release of its session.
     pub fn release(
         &self,
         uid: InstanceUid,
@@ -222,7 +222,7 @@ impl Batcher {
         outcome
     }
 
-    /// Moves a record to the uid that the agent was given.
+    /// Queues a rename, which moves an agent's record to its newly assigned uid.
     pub fn rename(&self, from: InstanceUid, to: InstanceUid) -> oneshot::Receiver<OpOutcome> {
         let (answer, outcome) = oneshot::channel();
         self.push(QueuedOp {
@@ -349,7 +349,7 @@ impl Batcher {
         }
     }
 
-    /// Requeues the operations of a fenced batch that survive a new epoch.
+    /// Requeues those operations of a fenced batch that remain valid in a new epoch.
     ///
     /// Returns the agents whose reports were dropped. If the new epoch has not begun yet,
     /// [`Self::resume`] returns them instead.

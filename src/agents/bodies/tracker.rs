@@ -1,4 +1,4 @@
-//! Rate limits the bodies (large reports) of each agent, and tracks which files are still referenced.
+//! Rate-limits the bodies (large reports) of each agent, and tracks which files are still referenced.
 //!
 //! For each kind of body, the tracker keeps the body in the agent's record and the newest two, which may not be
 //! committed yet. Files from before this process started are left to the sweep, because other
@@ -77,7 +77,7 @@ pub(super) struct BodyTracker {
 /// The bodies of one agent.
 #[derive(Debug, Default)]
 struct AgentBodies {
-    /// The time at which all accepted bodies would have arrived at the allowed rate.
+    /// The time until which the accepted bodies have used up the agent's allowance. Each new body moves it forward.
     paid_until_ms: u64,
     /// Oldest first.
     bodies: Vec<(BodyKind, BodyHash)>,
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(
             deletable,
             [3, 4, 5, 6, 7, 8].map(hash),
-            "agent 2 may run 1 or 2"
+            "the record of agent 2 may still refer to body 1 or 2"
         );
         assert_eq!((tracker.agents.len(), tracker.ref_counts.len()), (1, 2));
         tracker.retain(|_| false);

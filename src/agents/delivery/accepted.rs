@@ -1,4 +1,4 @@
-//! Updates the metric of accepted deliveries for dispatches with a selector whose request this node received.
+//! Updates the metric of accepted deliveries for selector-based dispatches that were submitted to this node.
 //!
 //! The metric distinguishes local from remote agents, which is only possible after the selector has been expanded into
 //! one delivery per agent.

@@ -1,9 +1,9 @@
 //! Hands queued deliveries to the sessions that this node owns. A *delivery* is an operator's instruction for one
 //! agent, and a *mark* is a proposed change of its state.
 //!
-//! The task is level-triggered: each run reads the fleet, so the next run repairs a crash at any
-//! point. A restart or custom message is marked as sent before it is written (at most once); a
-//! configuration push is marked afterwards (at least once).
+//! The task is level-triggered: each run reads the fleet, so the next run recovers from a crash at any point. A restart
+//! or custom message is marked as sent before it is written to the agent's connection (at most once); a configuration
+//! push is marked afterwards (at least once).
 
 pub mod accepted;
 mod in_doubt;
@@ -109,7 +109,7 @@ pub(super) fn finish(
     }
 }
 
-/// Fails timed-out restarts with an explanation, and returns all other events.
+/// Marks timed-out restarts as failed, with an explanation, and returns all other events.
 fn explain_restarts(
     server: &AgentServer,
     agent: InstanceUid,
@@ -315,12 +315,12 @@ async fn acquire_right_to_write(
                 attempt.resolve();
                 return true;
             }
-            // If the proposal reached the leader twice, this is the outcome of the duplicate.
+            // The mark may still be committed: a proposal that reaches the leader twice has no effect the second time.
             Some(false) => {}
             None => return false,
         }
     }
-    // If this attempt or an earlier one in doubt made the mark, the instruction has not been written yet.
+    // If the mark came from this attempt, or from an earlier one that ended in doubt, nothing has been written yet.
     let is_unwritten = attempt.resolve() || was_queued;
     is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
 }
@@ -352,7 +352,7 @@ async fn push(
         return;
     };
     match agent.push_config(InstructionId(dispatch.0)) {
-        // A crash between the write and the mark repeats the push.
+        // After a crash between the write and the mark, the push is repeated.
         Ok(()) => {
             let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
             if taken == Some(true) {

@@ -7,7 +7,7 @@ use ampora_raft::records::{AgentRecord, DeliveryError};
 
 use crate::agents::convert::clip;
 
-/// Tolerance for a new process that appears just before the command is recorded as written.
+/// How long before the recorded time of the restart command a new agent may appear and still count as its result.
 const EARLY_START_TOLERANCE_MS: u64 = 2_000;
 
 /// The maximum number of agents with the same name to examine.

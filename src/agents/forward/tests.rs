@@ -100,7 +100,7 @@ fn new_poller() -> Poller {
 
 /// Polls that alternate between two nodes stay with the first owner (C-051, C-101).
 #[test]
-fn polls_to_either_node_are_one_session() {
+fn polls_to_different_nodes_share_one_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let [link, _back] = link_nodes(&nodes);
@@ -131,7 +131,7 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
             let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
             let forwarded_polls = link.forwarded_polls.load(Ordering::Relaxed);
             let polls = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
-            // A request to retry means that the claim was slow.
+            // `None` means that the agent was told to retry because the claim was slow.
             let flags = [polls.0, polls.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             if flags == [0, 0] && nodes.owner(uid) == Some(2) {
                 assert_eq!(

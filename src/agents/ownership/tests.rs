@@ -178,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn late_grant_discards_reports_before_they_can_be_proposed(events in events()) {
+    fn grant_after_disconnect_discards_reports_first(events in events()) {
         replay(&events, |before, event, actions, _| {
             if matches!(event, Event::Granted(_)) && before.is_claiming() {
                 let discards = actions.starts_with(&[Action::DiscardReports]);

@@ -406,7 +406,7 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         assert_eq!(
             take_disconnect_reasons(server),
             [],
-            "nothing has happened yet"
+            "no disconnect should be recorded before the removal is applied"
         );
         nodes.propose(Proposal::Retention(removal.clone())).await;
         super::record_dead_owners(server, &before.fleet, &removal);

@@ -60,7 +60,7 @@ fn status(status: ConfigStatus) -> AgentUpdate {
 }
 
 #[test]
-fn update_that_a_late_claim_has_recorded_is_not_proposed_again() {
+fn pending_update_is_dropped_if_the_record_already_has_it() {
     for (healthy, is_in_flight, is_kept) in [
         (true, false, false),
         (false, false, true),
@@ -108,7 +108,7 @@ fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
     reports.add(UID, health_update(health(false, "")), Some(&record), 1);
     assert!(
         reports.take_next_due(1).is_some(),
-        "due despite the update in flight"
+        "turning unhealthy should be due at once, even with an update in flight"
     );
     reports.add(UID, health_update(health(true, "")), Some(&record), 2);
     assert_eq!(reports.next_due_ms(), Some(1 + STATE_INTERVAL_MS));
@@ -188,7 +188,7 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
     reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 1);
     assert!(
         reports.take_next_due(1).is_some(),
-        "must not be dropped as unchanged"
+        "the reverting status should not be dropped as unchanged"
     );
     reports.mark_committed(UID);
     reports.mark_committed(UID);

@@ -85,8 +85,8 @@ pub(crate) struct Activity {
     target: Arc<str>,
 }
 
-/// The actions that are fleet events rather than operator changes: each name in audit records, and its name in this
-/// list.
+/// The actions that are fleet events rather than operator changes, as pairs of the name in audit records and the name
+/// in API responses.
 const EVENT_ACTIONS: [(&str, &str); 8] = [
     ("backup.save", "backup.saved"),
     ("group.quarantine", "group.quarantined"),

@@ -39,7 +39,7 @@ impl FaultCache {
         self.0.lock().get(&hash)?.clone()
     }
 
-    /// Returns these agents' health trees that are not cached yet.
+    /// Returns the uncached health trees of the unhealthy agents in `records`.
     pub(crate) fn missing<'a>(
         &self,
         records: impl Iterator<Item = &'a Arc<AgentRecord>>,

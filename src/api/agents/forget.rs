@@ -46,9 +46,9 @@ pub(crate) async fn forget(
 /// Builds the proposal according to the agent state that the API reports.
 ///
 /// A stale agent is rejected because it may reconnect. An agent that has been silent for too long counts as
-/// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are
-/// rejected only when the proposal is applied, so that a repeated request with the same idempotency key still gets its
-/// original response.
+/// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are not
+/// rejected here but when the proposal is applied, so that a repeated request with the same idempotency key still gets
+/// its original response.
 fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);

@@ -1,4 +1,4 @@
-//! `/agents/{uid}/labels`: manages an agent's server labels, which operators and enrollment tokens set and which
+//! `/agents/{uid}/labels`: manages an agent's server labels. They are set by operators and enrollment tokens, and
 //! override the labels that the agent reports.
 
 use std::collections::BTreeMap;

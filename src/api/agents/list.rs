@@ -82,8 +82,8 @@ pub(crate) struct AgentListQuery {
 }
 
 impl AgentListQuery {
-    /// Returns the parameters that determine the items and their order, each with the JSON pointer that errors use for
-    /// it.
+    /// Returns the parameters that determine the items and their order, each paired with its JSON pointer for error
+    /// responses.
     pub(super) fn criteria(&self) -> [(Option<&str>, &'static str); 8] {
         [
             (self.filter.as_deref(), "/query/filter"),

@@ -20,7 +20,7 @@ fn uid(number: u128) -> InstanceUid {
     InstanceUid::from_u128(number)
 }
 
-/// Creates six agents, of which 1 to 4 should run `edge@1`. Agent 1 has applied it, 2 failed to apply it, 3 is
+/// Creates six agents and assigns `edge@1` to the first four. Agent 1 has applied it, 2 failed to apply it, 3 is
 /// unhealthy, 4 is disconnected, 5 is stale, and 6 has a label named `state`.
 async fn app_with_agents() -> TestApp {
     let app = TestApp::upgraded(Settings::default());
@@ -222,7 +222,7 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
 }
 
 #[tokio::test]
-async fn suggestions_leave_out_identifying_keys_unless_they_are_named() {
+async fn keys_with_unique_values_are_suggested_only_when_typed() {
     let app = TestApp::new();
     for number in 1..=6 {
         let env = if number < 5 { "prod" } else { "preview" };

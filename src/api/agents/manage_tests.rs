@@ -65,7 +65,7 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     assert_eq!(
         agent["server_labels"],
         json!({"team": "edge"}),
-        "all are replaced"
+        "a PUT should replace all server labels"
     );
     assert_eq!(agent["group"], Value::Null);
     let path = format!("/agents/{uid}/labels");
@@ -276,7 +276,7 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     assert_eq!(
         forget(&app, uid, "a").await.status,
         204,
-        "the first step is replayed"
+        "a repeated request should get the original response"
     );
     let list = app.get("/dispatches?limit=1000").await.ok(200);
     let items = list["items"].as_array().unwrap();

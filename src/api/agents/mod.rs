@@ -1,4 +1,4 @@
-//! `/agents`: lists agents and serves their reports.
+//! `/agents`: lists agents and returns the data that they have reported.
 
 mod adoption;
 #[cfg(test)]

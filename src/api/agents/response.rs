@@ -31,16 +31,16 @@ pub(crate) struct Agent {
     state: AgentState,
     /// `websocket` or `http`.
     transport: Option<&'static str>,
-    /// The node that owns its session.
+    /// The node that owns the agent's session.
     owner_node: Option<u64>,
     /// The fencing number of the session, which increases with each new owner.
     fence: Option<u64>,
-    /// The labels that the agent reports. Identifying attributes take precedence.
+    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
     labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// Whether the reported labels exceeded the size limit. If so, a missing label does not match
-    /// `!=`, `notin` or `!`.
+    /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
+    /// `notin` and `!` do not match a missing label, because it may have been dropped.
     labels_truncated: bool,
-    /// The keys of attributes that exceeded the limit; only the first ones if there are many.
+    /// The keys of the attributes that exceeded the size limit. If there are many, only the first ones are listed.
     labels_cut: Vec<Arc<str>>,
     /// Labels set by operators or the enrollment token. They override reported labels.
     server_labels: BTreeMap<Arc<str>, Arc<str>>,
@@ -49,7 +49,7 @@ pub(crate) struct Agent {
     /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
     capabilities: Vec<String>,
     custom_capabilities: Vec<Arc<str>>,
-    /// Whether the list exceeded the size limit. Messages can still be sent for capabilities that were omitted.
+    /// Whether `custom_capabilities` exceeded the size limit. Messages can still be sent for omitted capabilities.
     custom_capabilities_truncated: bool,
     health: Option<AgentHealth>,
     config: AgentConfig,
@@ -137,7 +137,7 @@ impl<'a> AgentPresenter<'a> {
         }
     }
 
-    /// Fetches the data about these agents that is not replicated: their last-seen times and failing components.
+    /// Fetches the last-seen times and failing components of these agents, which are not replicated.
     pub(crate) async fn fetch_live_details(&mut self, records: &[Arc<AgentRecord>]) {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
@@ -151,7 +151,7 @@ impl<'a> AgentPresenter<'a> {
         (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(owners), trees);
     }
 
-    /// Returns the agent's entry in the registry, if this node owns it.
+    /// Returns the agent's entry in the registry, if this node owns the agent.
     fn presence(&self, record: &AgentRecord) -> Option<Presence> {
         self.view
             .fleet

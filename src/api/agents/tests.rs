@@ -1,4 +1,4 @@
-//! Tests of the agent endpoints and of state derivation.
+//! Tests of the agent endpoints and of how an agent's state is computed.
 
 use std::sync::Arc;
 
@@ -305,7 +305,7 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
 }
 
 #[tokio::test]
-async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
+async fn pages_return_each_agent_once_and_continue_tokens_are_bound_to_filters() {
     let app = TestApp::new();
     for number in 1..=7 {
         app.agent(

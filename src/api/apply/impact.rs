@@ -13,7 +13,7 @@ use crate::api::groups::{AgentScan, changes};
 /// The effect of all changes together.
 #[derive(Debug, Default)]
 pub(super) struct Impact {
-    /// Connected agents that get another configuration, by their future group.
+    /// The number of connected agents whose configuration changes, by the group that they will belong to.
     pub(super) affected: BTreeMap<Arc<str>, usize>,
     pub(super) disconnected: usize,
     /// For each group, the groups to which it loses agents.
@@ -73,8 +73,8 @@ impl Impact {
     }
 }
 
-/// The sort key that puts the group with the highest precedence first. Ties are decided by name, so the input must be
-/// in name order and the sort must be stable.
+/// The sort key that puts the group with the highest precedence first. To break ties by name, apply a stable sort to
+/// groups that are already in name order.
 pub(super) fn precedence(group: &Group) -> (Reverse<i32>, bool) {
     (Reverse(group.priority), group.selector.source.trim() == "*")
 }

@@ -33,8 +33,7 @@ use super::{Api, idempotency};
 
 pub(super) const PATH: &str = "/api/v1/apply";
 
-/// The factor by which the usual limit on request bodies is raised (to 8 MiB), because this request holds many
-/// versions.
+/// The multiplier for the usual limit on request bodies. This request holds many versions, so it may have 8 MiB.
 const BODY_LIMIT_FACTOR: usize = 4;
 
 /// The configurations and groups that should exist.
@@ -167,7 +166,7 @@ async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<
     Ok(())
 }
 
-/// Reports a failure after the first change as `outcome_unknown`, because other codes promise that nothing changed.
+/// Converts an error to `outcome_unknown` if a change was already made, because other codes mean that nothing changed.
 fn interruption_error(problem: Problem, done: usize, total: usize) -> Problem {
     if done == 0 {
         return problem;

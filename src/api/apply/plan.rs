@@ -38,8 +38,8 @@ pub(super) struct ApplyStep {
 struct GroupStep {
     step: ApplyStep,
     limit: ChangeQuery,
-    /// The requested change, if its components must still be checked. Its files are rendered again for that check,
-    /// because they are too large to keep in memory.
+    /// The requested change, if the group's members must still be checked for missing components. That check renders
+    /// the files again, because they are too large to keep in memory.
     request_to_check: Option<GroupChange>,
 }
 
@@ -124,7 +124,7 @@ fn object_name(name: &str) -> Result<Arc<str>, Problem> {
 }
 
 impl Planner<'_> {
-    /// Applies proposals to the copy.
+    /// Applies proposals to `after`, the copy of the fleet.
     fn simulate_step(
         &mut self,
         change: PlannedChange,
@@ -194,7 +194,7 @@ impl Planner<'_> {
         self.simulate_step(change, proposals).map(Some)
     }
 
-    /// Plans the change of a group, unless it already matches.
+    /// Plans the change of a group, unless the group already matches the request.
     async fn group(
         &mut self,
         name: &str,
@@ -219,8 +219,8 @@ impl Planner<'_> {
             return Err(Problem::new(Code::ValidationFailed, detail));
         }
         let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
-        // The newest version of a configuration that is not listed can change between a dry run and the real request,
-        // so the ID includes the version.
+        // The ID includes the version: if the request does not list the configuration, its newest version can change
+        // between the dry run and the real request.
         change
             .id
             .extend(version.map(|version| format!("/{}", version.version)));
@@ -276,7 +276,7 @@ impl Planner<'_> {
             .filter(|group| !listed.contains(&*group.name))
             .cloned()
             .collect();
-        // Delete the lowest precedence first, so that agents never move to a group that is deleted next.
+        // Delete groups in order of rising precedence, so that agents never move to a group that is deleted next.
         groups.sort_by_key(|group| precedence(group));
         let steps = groups.into_iter().rev().map(|group| {
             let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);

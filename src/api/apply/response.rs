@@ -25,7 +25,7 @@ pub(crate) struct ApplyResult {
     pub(super) dry_run: bool,
     /// The number of listed configurations and groups that already match.
     pub(super) unchanged: usize,
-    /// Reasons why agents may not run what is listed.
+    /// Reasons why agents might not run the requested configurations.
     pub(super) warnings: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct PlannedChange {
     pub(super) details: Vec<String>,
     /// For a configuration, the result of its check.
     pub(super) findings: Vec<Finding>,
-    /// Identifies the object and the state from which it is changed.
+    /// Identifies the object and its revision before the change.
     pub(super) id: String,
     pub(super) kind: PlannedKind,
     pub(super) name: Arc<str>,

@@ -26,7 +26,7 @@ use super::paging::{ListKind, PageRequest};
 use super::problem::Problem;
 use crate::api::extract::parse_time_parameter;
 
-/// Number of records per read from the store, which blocks a thread for a few milliseconds.
+/// Number of records per read from the store. Each read blocks a thread for a few milliseconds.
 const RECORDS_PER_READ: u64 = 256;
 
 /// Maximum number of records scanned per page. The next page continues the scan.

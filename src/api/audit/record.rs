@@ -34,7 +34,7 @@ pub(super) struct Record {
     at_ms: u64,
     /// The state before the change.
     before: Value,
-    /// The time of the change on the replicated clock that is used for deadlines, in milliseconds.
+    /// The time of the change in milliseconds, measured by the replicated clock for deadlines.
     deadline_ms: u64,
     /// The address of the client.
     from: Arc<str>,

@@ -293,10 +293,10 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
 }
 
 #[tokio::test]
-async fn a_token_expires_while_the_node_is_off() {
+async fn downtime_counts_toward_token_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
-    // A new leader adds the time without a leader to the clock by which tokens expire.
+    // Tokens expire by deadline time, which each new leader advances by the duration of the preceding outage.
     let new_leader = || Proposal::NoteWallTime { begins: true };
     app.apply(new_leader());
     app.token("short", Role::Viewer, Some(5_000 + HOUR_MS));

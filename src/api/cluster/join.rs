@@ -83,8 +83,8 @@ pub(crate) struct CreatedJoinToken {
 #[serde(deny_unknown_fields)]
 #[schema(as = Join)]
 struct JoinClusterBody {
-    /// Allows this node to join even if it has data, which it then stops using. By default, only an empty node can
-    /// join.
+    /// Allows this node to join even if it has data. That data is set aside and no longer used. By default, only an
+    /// empty node can join.
     #[serde(default)]
     discard: bool,
     /// The `host:port` of a member's peer listener, tried before the addresses in the token.
@@ -178,7 +178,7 @@ pub(crate) async fn create_token(
     api.backend.open_peer_listener().await?;
     let fleet = api.backend.view().fleet;
     let stored = fleet.join_tokens().find(|token| token.id == stored_id);
-    // If a request is replayed after its token was removed, that token no longer works.
+    // If a request is replayed after its token was removed, report the token as expiring now.
     let expires_at = rfc3339(stored.map_or(now.wall_ms, |token| token.created_ms + ttl_ms));
     // A replayed request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| join_token.encode());
@@ -238,12 +238,12 @@ pub(in crate::api) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken
     }
 }
 
-/// The file in which the suggested command stores the token, because other users can read process arguments.
+/// The file in which the suggested command stores the token. A process argument would be visible to other users.
 const TOKEN_FILE: &str = "ampora-join.token";
 
 /// Returns shell commands that store the token in a file and start a node.
 ///
-/// A cluster on loopback gets one command per use, each with ports that no member uses. Any other
+/// A cluster on loopback gets one command for each node that may join, with unused ports. Any other
 /// cluster gets a single command that listens on all interfaces.
 fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
@@ -269,8 +269,8 @@ fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String>
             .iter()
             .all(|(_, port)| !used_ports.contains(&(port + offset)))
     };
-    // Each local node gets a slot, which determines its ports. The slot normally follows from the next node ID. In a
-    // restored cluster, IDs start at a high number, so the number of members is used instead.
+    // Each local node gets a slot, which determines its ports. The first slot is normally computed from the next node
+    // ID. In a restored cluster, IDs start at a high number, so the number of members is used instead.
     let members = view.fleet.peers().count() as u64;
     let first_slot = if next_node_id > LOCAL_NODES_MAX {
         members

@@ -21,7 +21,7 @@ use crate::api::reject::outcome_error;
 use crate::api::tokens::{TokenListQuery, after};
 use crate::view::timestamp::rfc3339;
 
-/// A page of join tokens, by id.
+/// A page of join tokens, sorted by ID.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct JoinTokenList {
     applied_index: u64,

@@ -52,7 +52,7 @@ pub(crate) struct FeatureLevel {
     previous_level: u16,
     /// The consequences that cannot be undone, one sentence each. Empty if the level stays the same.
     irreversible: Vec<String>,
-    /// Whether nothing was changed, because the request was a dry run.
+    /// Whether the request was a dry run, which changes nothing.
     dry_run: bool,
 }
 
@@ -179,7 +179,7 @@ pub(crate) async fn finalize(
     }))
 }
 
-/// Describes the consequences of raising the feature level to one that requires Ampora `version`.
+/// Describes the consequences of raising the feature level. `version` is the first release that supports the new level.
 fn consequences(version: &str) -> Vec<String> {
     vec![
         format!("Versions before {version} can neither open the data directories nor join."),

@@ -29,8 +29,8 @@ pub(crate) struct LeaseList {
 pub(crate) struct NamedLease {
     /// The holder's epoch when it acquired the lease. A node gets a new epoch each time it registers.
     epoch: u64,
-    /// Milliseconds of fleet time until the lease expires unless renewed. Null if it is not held or
-    /// does not expire, as on a standalone node.
+    /// Milliseconds of fleet time until the lease expires, if it is not renewed. Null if the lease is
+    /// not held or does not expire, as on a standalone node.
     expires_in_ms: Option<u64>,
     /// The fencing number, which increases with each new holder.
     fence: u64,

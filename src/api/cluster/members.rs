@@ -128,8 +128,8 @@ pub(crate) async fn set_role(
 
 /// Validates a role change and returns whether it can take effect immediately.
 ///
-/// Promoting a learner that an operator demoted is accepted even if the number of voters does not allow it yet. The
-/// promotion is then deferred.
+/// If an operator demoted the learner earlier, its promotion is never rejected because of the number of voters.
+/// Instead, the promotion is deferred until that number allows it.
 fn check_role_change(
     api: &Api,
     view: &View,
@@ -198,7 +198,7 @@ pub(crate) async fn remove(
         return Err(outcome_error(committed.outcome));
     }
     let mut membership = membership(&api.backend.status());
-    // The node stays a learner briefly, so that it receives the log entry that removes it.
+    // The node stays a learner briefly, to receive the log entry for its removal. Omit it from the response.
     membership.learners.retain(|learner| *learner != id);
     Ok(Json(membership))
 }

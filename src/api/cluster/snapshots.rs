@@ -293,7 +293,7 @@ pub(crate) async fn read(
     Ok((headers, body).into_response())
 }
 
-/// A message from the thread that exports a backup to the response body.
+/// A message that the export thread sends to the response body.
 enum BackupChunk {
     Bytes(Bytes),
     End,

@@ -306,7 +306,7 @@ async fn leadership_can_only_be_transferred_to_a_live_voter() {
 }
 
 #[tokio::test]
-async fn only_an_empty_standalone_node_joins_without_discard() {
+async fn joining_requires_a_standalone_node_and_discard_if_it_has_data() {
     let app = TestApp::new();
     let created = app.post_cluster("/join-tokens", json!({})).await.ok(201);
     let token = created["token"].clone();
@@ -348,7 +348,7 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
 }
 
 #[tokio::test]
-async fn feature_level_rises_only_to_what_all_nodes_support() {
+async fn feature_level_cannot_decrease_or_exceed_the_supported_level() {
     let app = TestApp::new();
     app.add_members(2, 0);
     let level =

@@ -12,8 +12,8 @@ use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 
-/// Maximum number of log entries per request. This is enough, because each entry removes at least about seven versions,
-/// and a configuration has at most 1000 versions.
+/// Maximum number of log entries per request. This is enough, because a configuration has at most 1000 versions
+/// and each entry removes about seven or more.
 const STEPS_MAX: usize = 256;
 
 /// `DELETE /configurations/{name}`.

@@ -28,7 +28,7 @@ const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum total size of the diffs in a response. Files beyond it are listed without a diff.
 const DIFF_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The suffix of a redacted secret that does not occur in the old version.
+/// The text appended to `[REDACTED]` if the secret does not occur in the old version.
 const NEW_SECRET_SUFFIX: &str = " (new)";
 
 /// The number of unchanged lines that are shown around a change.

@@ -21,7 +21,7 @@ use crate::collector::check::{CheckReport, FINDINGS_MAX, Pipeline, undefined_var
 /// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CheckedConfiguration {
-    /// The component types that any selected agent has, by section, such as `receivers`.
+    /// The component types that at least one selected agent has, by section, such as `receivers`.
     #[schema(value_type = BTreeMap<String, Vec<String>>)]
     available_components: BTreeMap<&'static str, BTreeSet<String>>,
     /// The connectors that are defined.

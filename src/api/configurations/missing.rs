@@ -1,7 +1,7 @@
 //! Finds collector components (receivers, exporters and so on) that a configuration requires but connected agents lack.
 //!
 //! Agents of the same build report the same component list, so a few lists cover a whole group.
-//! Agents are ignored if they report no list or if it cannot be read in time.
+//! An agent is ignored if it reports no list or if its list cannot be read in time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,7 +31,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUIRED_TYPES_MAX: usize = 512;
 /// Maximum number of example agents per component.
 const EXAMPLES_MAX: usize = 3;
-/// Maximum number of types that one list adds to each section. The largest distribution has about 120.
+/// Maximum number of types read from each section of a list. The largest collector distribution has about 120.
 const AVAILABLE_TYPES_MAX: usize = 512;
 
 /// The components that a set of agents has, and the required components that it lacks.
@@ -78,7 +78,7 @@ pub(super) async fn of_group(
     find_missing(api, by_list, required).await
 }
 
-/// Returns the required components that agents matching a selector lack.
+/// Returns the required components that are missing on the agents that match `selector`.
 pub(super) async fn of_selected(
     api: &Api,
     fleet: &Fleet,

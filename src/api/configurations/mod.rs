@@ -209,9 +209,9 @@ pub(crate) async fn version(
 pub(crate) struct RawQuery {
     /// Disables redaction. Requires the operator role, and creates an audit record first.
     raw: Option<bool>,
-    /// The hash of this version with a group's variables substituted, as a group or an agent reports it.
+    /// The hash that a group or an agent reports for this version after the group's variables were substituted.
     ///
-    /// If the group still stores those values, the response contains the substituted files and has this `hash`.
+    /// If the group still stores those variable values, the response contains the substituted files and this `hash`.
     #[param(pattern = "^[0-9a-fA-F]{64}$")]
     hash: Option<String>,
 }
@@ -362,7 +362,7 @@ pub(crate) async fn create(
     };
     let proposal = match newest {
         None => Proposal::CreateVersion(version),
-        // An out-of-range tag never matches the newest version.
+        // An out-of-range `If-Match` value never matches the newest version.
         Some(newest) => Proposal::CreateVersionAfter {
             newest: u32::try_from(newest).unwrap_or(u32::MAX),
             version,

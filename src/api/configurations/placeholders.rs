@@ -16,7 +16,7 @@ use crate::view::redact::{self, REPLACEMENT};
 ///
 /// # Errors
 ///
-/// Returns 422 with the first such line.
+/// Returns 422 with the number of the first line that has `[REDACTED]` in place of a secret.
 pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
     if !files
         .iter()

@@ -13,7 +13,7 @@ use crate::api::findings::Finding;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
-/// A page of configurations, by name.
+/// A page of configurations, sorted by name.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ConfigurationList {
     pub(super) applied_index: u64,
@@ -34,7 +34,7 @@ pub(crate) struct ConfigurationSummary {
     updated_at: Option<String>,
     /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
-    /// The groups that the configuration is assigned to, by name.
+    /// The groups that the configuration is assigned to, sorted by name.
     used_by: Vec<ConfigurationUser>,
     versions_count: usize,
 }

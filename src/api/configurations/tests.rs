@@ -324,7 +324,7 @@ async fn failed_preconditions_create_no_version() {
     put("2").await.problem(400, "invalid_parameter");
     assert_eq!(put("*").await.ok(201)["version"], 3);
     let old = with_header("if-match", "\"3\"", YAML).await;
-    assert_eq!(old.ok(201)["version"], 4, "an earlier file is deployed");
+    assert_eq!(old.ok(201)["version"], 4, "old content gets a new number");
     assert_eq!(old.header("etag"), "\"4\"");
     with_header("if-match", "\"3\"", YAML)
         .await

@@ -137,7 +137,7 @@ pub(crate) struct CheckScope {
     /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub(super) group: Option<String>,
-    /// Reports the components that agents matching this selector lack.
+    /// Reports the components that are missing on agents that match this selector.
     #[param(format = "ampora-selector", example = "env=prod")]
     pub(super) selector: Option<String>,
 }

@@ -59,7 +59,7 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
 }
 
 #[tokio::test]
-async fn replaying_a_large_dispatch_adds_no_agents() {
+async fn replaying_a_large_dispatch_ignores_agents_that_connected_since() {
     let app = TestApp::new();
     add_agents(&app, 600);
     let mut form = restart(json!({"filter": "env=prod"}));

@@ -52,7 +52,7 @@ enum SkipReason {
     LacksCapability,
 }
 
-/// Lists the reasons for which agents were skipped.
+/// Returns the number of skipped agents for each reason that applies to at least one agent.
 pub(super) fn skipped(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
     [
         (offline, SkipReason::Offline),
@@ -92,11 +92,11 @@ impl Recipients {
         recipients
     }
 
-    /// Compares the number of agents with `max_affected`.
+    /// Checks that the number of recipients does not exceed `max_affected`.
     ///
     /// # Errors
     ///
-    /// Returns 409 `too_many_affected` if there are more.
+    /// Returns 409 `too_many_affected` if it does.
     pub(super) fn check_max_affected(&self, max_affected: Option<usize>) -> Result<(), Problem> {
         let eligible = self.agents.len();
         match max_affected {

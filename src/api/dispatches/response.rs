@@ -145,7 +145,7 @@ struct DispatchProgress {
     /// The number of the current batch, or 0 before the first. Null if the action has no batches.
     batch: Option<u32>,
     stopped: Option<DispatchStop>,
-    /// Agents of finished batches that were not healthy after their restart, at most 1 000.
+    /// Up to 1 000 agents that were not healthy after their restart. Covers only finished batches.
     #[schema(value_type = Vec<String>)]
     unhealthy: Vec<InstanceUid>,
 }
@@ -195,7 +195,7 @@ pub(crate) struct DeliveryBody {
     /// A stable error code, optionally followed by a colon and the agent's message.
     error: Option<String>,
     finished_at: Option<String>,
-    /// The node that sent the instruction, or else the agent's current owner.
+    /// The node that sent the instruction or, if it has not been sent, the node that currently owns the agent.
     owner_node: Option<u64>,
     queued_at: String,
     sent_at: Option<String>,

@@ -28,11 +28,11 @@ const AGENTS_MAX: usize = 10_000;
 /// Maximum number of UIDs in `except`.
 const EXCEPT_MAX: usize = 1_000;
 
-/// The number of entries that are proposed concurrently when adding agents, so that they share a log write.
+/// The number of proposals that are submitted concurrently when adding agents, so that they share a log write.
 const CONCURRENT_ADDS: usize = 16;
 
-/// Maximum number of attempts to add one chunk of agents. If there is no room, each attempt evicts about 250 old
-/// deliveries.
+/// Maximum number of attempts to add one chunk of agents. If the fleet is at its limit of deliveries, each attempt
+/// evicts about 250 old ones.
 const ADD_ATTEMPTS: usize = 8;
 
 /// The agents that receive the instruction. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
@@ -69,12 +69,12 @@ pub(super) enum TargetChoice {
 }
 
 impl NewTarget {
-    /// Returns the choice, and the distinct agents that it currently selects.
+    /// Parses the target, and returns it with the distinct agents that it currently selects.
     ///
     /// # Errors
     ///
-    /// Returns 422 for an invalid uid, selector or filter, for too many uids, and for fields that do not belong
-    /// together.
+    /// Returns 422 for an invalid uid, selector or filter, for too many uids, and for an invalid combination of
+    /// fields.
     pub(super) async fn resolve(
         self,
         api: &Api,
@@ -133,7 +133,7 @@ impl TargetChoice {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 
-    /// Builds the target of the proposal. With `is_paced`, more than `FIRST_BATCH` agents are split into batches.
+    /// Builds the target of the proposal. Uses batches if `is_paced` and there are more than `FIRST_BATCH` agents.
     pub(super) fn into_target(self, recipients: &Recipients, is_paced: bool) -> Target {
         let eligible = u32::try_from(recipients.agents.len()).unwrap_or(u32::MAX);
         let in_batches = is_paced && eligible > FIRST_BATCH;
@@ -194,12 +194,12 @@ async fn matching_agents(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
 
 /// Adds a fixed set of agents to a dispatch, and returns the updated dispatch.
 ///
-/// A retry with the same idempotency key resumes an interrupted request, but adds no agents once all have been added.
+/// A retry with the same idempotency key resumes an interrupted request. If the request had finished, it adds nothing.
 ///
 /// # Errors
 ///
-/// Fails if an entry is not committed. The dispatch then reaches no agent, unless that entry was the last one and
-/// took effect anyway.
+/// Fails if a proposal is rejected or its commit is not confirmed. The dispatch then reaches no agent, unless it was
+/// the last proposal and took effect despite the error.
 pub(super) async fn add_agents(
     api: &Api,
     write: &WriteRequest,
@@ -242,7 +242,7 @@ async fn propose_add(
             .propose(write.step_origin(), step)
             .await?
             .outcome;
-        // A dispatch that is complete or cancelled rejects further agents.
+        // `CursorMoved` is not an error: the dispatch already has all its agents, or was cancelled.
         if matches!(
             outcome,
             Outcome::Deliveries { more: false, .. } | Outcome::Rejected(Rejection::CursorMoved)

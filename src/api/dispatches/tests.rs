@@ -131,7 +131,7 @@ async fn invalid_dispatches_are_rejected() {
 }
 
 #[tokio::test]
-async fn max_affected_and_dry_run_create_no_dispatch() {
+async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     let app = TestApp::new();
     for agent in 1..=3 {
         app.agent(agent, &[]);
@@ -164,7 +164,7 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
     post_dispatch(&app, restart(3)).await.ok(202);
 }
 
-/// Expands a dispatch with a selector, as the delivery task does.
+/// Creates the first deliveries of a dispatch whose target is a selector, as the delivery task does.
 fn expand(app: &TestApp, body: &Value) {
     let dispatch = ampora_raft::ids::DispatchId(body["id"].as_str().unwrap().parse().unwrap());
     app.apply(Proposal::ExpandDispatch {

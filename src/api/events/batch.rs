@@ -53,7 +53,7 @@ impl Observation {
             && !self.summary.differs_from(&other.summary)
     }
 
-    /// Returns the leader and its term, if it has a quorum.
+    /// Returns the leader and its term, or `None` if there is no leader with a quorum.
     fn leadership(&self) -> Option<(NodeId, u64)> {
         let leader = self.status.leader.filter(|_| self.status.quorum)?;
         Some((leader, self.status.term))
@@ -90,7 +90,7 @@ pub(super) fn between(
         events: Vec::new(),
         unreported: changed_subjects.unwrap_or_default(),
     };
-    // Tracks whether the batch has changes that no log entry caused, such as an agent that became stale.
+    // Tracks whether the batch has changes that no log entry caused, such as an agent becoming stale.
     let mut has_unlogged = from.index == id.index;
     builder.add_cluster();
     has_unlogged |= !builder.events.is_empty();

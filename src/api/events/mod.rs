@@ -68,7 +68,7 @@ pub(crate) struct EventsQuery {
 
 impl EventsQuery {
     /// Converts the query into the description of the events that the client receives.
-    fn interest(&self, role: Role) -> Result<EventSelection, Problem> {
+    fn selection(&self, role: Role) -> Result<EventSelection, Problem> {
         let patterns = split_list(self.kinds.as_deref(), "kinds", KINDS_MAX)?;
         let matches_kind = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
             Some(prefix) => kind.as_str().starts_with(prefix),
@@ -116,9 +116,9 @@ pub(crate) async fn subscribe(
         .extensions_mut()
         .remove::<super::request_layer::RequestPermit>();
     let role = reader.caller.role;
-    let mut interest = query.interest(role)?;
+    let mut selection = query.selection(role)?;
     if reader.caller.credential == auth::Credential::Region {
-        interest.kinds.retain(|kind| is_shared(kind.as_str()));
+        selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
     let bus = &api.live.bus;
     let slot = Arc::clone(&api.streams).try_acquire_owned().map_err(|_| {
@@ -127,7 +127,8 @@ pub(crate) async fn subscribe(
             "this node has reached its limit of event streams",
         )
     })?;
-    // Event IDs contain the lineage (identity) of the cluster. A new node first publishes before it has one.
+    // Event IDs contain the lineage (identity) of the cluster. A new node's first published state predates its
+    // lineage, so publish again if the lineage has changed.
     let lineage = api.backend.view().fleet.meta().lineage;
     if bus.head().is_none_or(|head| head.lineage != lineage) {
         api.publish().await?;
@@ -138,16 +139,16 @@ pub(crate) async fn subscribe(
         .into_iter()
         .chain(query.after)
         .find(|id| !id.is_empty());
-    // The first chunk makes proxies flush the headers. Its id lets a client resume before it has received an event.
+    // The first chunk makes proxies flush the headers. Its ID lets a client resume even if it got no event.
     let opening = match bus.head().filter(|_| after.is_none()) {
         Some(id) => format!(": open\nid: {id}\n\n"),
         None => ": open\n\n".to_owned(),
     };
-    let regions = interest
+    let regions = selection
         .kinds
         .contains(&LiveKind::RegionChanged)
         .then(|| RegionWatch::new(&api, after.is_some()));
-    let subscription = Subscription::new(bus.ring.subscribe(), interest);
+    let subscription = Subscription::new(bus.ring.subscribe(), selection);
     let last_write_ms = api.backend.now().boot_ms;
     let open = OpenStream {
         api,
@@ -171,7 +172,7 @@ pub(crate) async fn subscribe(
 /// The body of a stream. It produces a chunk only when the connection can take one.
 struct OpenStream {
     api: Api,
-    /// The head of the request, to authenticate the caller again.
+    /// The request without its body, kept to authenticate the caller again.
     request: http::Request<()>,
     role: Role,
     subscription: Subscription,

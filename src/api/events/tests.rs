@@ -51,7 +51,7 @@ impl Client {
         }
     }
 
-    /// Returns the events that are available. The stream is polled often enough to pass all points where it yields.
+    /// Returns the events that are available now. Polls repeatedly, because the stream yields between chunks.
     async fn events(&mut self) -> Vec<Value> {
         let start = self.text.len();
         for _ in 0..200 {
@@ -177,7 +177,7 @@ async fn each_kind_of_resource_produces_events() {
     assert_eq!(
         events.len(),
         5,
-        "no event for the agent or the delivery: {events:?}"
+        "there should be no event for the agent or the delivery: {events:?}"
     );
     for (event, list) in
         events
@@ -230,7 +230,7 @@ async fn an_agent_that_stops_matching_is_sent_once_more() {
 }
 
 #[tokio::test]
-async fn a_client_resumes_in_the_middle_of_a_batch_of_another_node() {
+async fn a_client_resumes_on_another_node_from_an_id_in_the_middle_of_a_batch() {
     let (a, b) = two_nodes().await;
     let query = "kinds=agent.*&filter=state%3Dunhealthy";
     let mut client = Client::open(&a, query).await;

@@ -38,7 +38,7 @@ pub(crate) struct MemberCounts {
     running: BTreeMap<ConfigHash, usize>,
 }
 
-/// Counts agents that match a group's selector but belong to other groups, by group.
+/// The agents that match a group's selector but belong to other groups, as a count for each of those groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OverlapCounts(BTreeMap<Arc<str>, usize>);
 
@@ -164,8 +164,8 @@ impl MemberCounts {
     }
 }
 
-/// Resolves a hash to a version. Prefers the group's own versions, then the newest match in the
-/// first configuration that has one.
+/// Resolves a hash to a version. Prefers the group's own versions. Otherwise, returns the newest
+/// version with that hash from the first configuration that contains one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
     let assignment = group.assignment.iter();
     let assigned =
@@ -213,7 +213,7 @@ pub(crate) struct AffectedAgents {
     pub(crate) agents: usize,
     /// Disconnected agents that would change when they reconnect.
     pub(crate) disconnected: usize,
-    /// The first affected connected agents, in UID order.
+    /// The lowest UIDs among the agents counted in `agents`, at most `WOULD_CHANGE_MAX`.
     pub(crate) first: Vec<InstanceUid>,
 }
 
@@ -241,9 +241,9 @@ pub(crate) async fn affected_agents(before: &Fleet, after: &Fleet) -> AffectedAg
 
 /// Returns whether an agent's target changes to a version that it does not run yet.
 ///
-/// This includes an agent that a rollout has already reached when the rollout is reverted.
+/// When a rollout is reverted, this includes the agents that it had already reached.
 pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
-    // The agent's labels may have changed too.
+    // Look up the old record, because the agent's labels may have changed too.
     let previous = before.agent(record.uid);
     let previous = previous.map_or_else(Desired::default, |record| before.desired(record));
     let current = after.desired(record);

@@ -48,8 +48,8 @@ use super::reject::{outcome_error, validate_name};
 
 /// Maximum number of attempts to substitute the variables of a group and propose the change.
 ///
-/// A proposal is rejected if it was prepared from outdated state. The node has caught up by then, so few attempts are
-/// needed.
+/// A proposal is rejected if it was prepared from outdated state. By the time this node sees the rejection, it has
+/// caught up, so few attempts are needed.
 pub(super) const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
@@ -63,7 +63,7 @@ pub(crate) struct GroupListQuery {
     r#continue: Option<String>,
 }
 
-/// `GET /groups`, by name.
+/// `GET /groups`: lists the groups, sorted by name.
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<GroupListQuery>,
@@ -261,7 +261,7 @@ pub(crate) async fn put(
             .clone()
             .prepare(&api, &view.fleet, &BTreeMap::new())
             .await?;
-        // A rejection by the local copy is ignored here, because the replicated fleet decides.
+        // Ignore a rejection by the local copy, which may be outdated. Only the committed outcome counts.
         let applied_copy =
             dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
         if !allow_missing && let Ok((after, _)) = applied_copy {

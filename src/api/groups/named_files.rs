@@ -1,5 +1,5 @@
 //! Warns before an unnamed file is assigned to agents that use named files. Some agents ignore the
-//! file but still report it as applied.
+//! unnamed file but still report the configuration as applied.
 
 use std::time::Duration;
 

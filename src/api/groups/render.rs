@@ -80,7 +80,7 @@ impl GroupChange {
                 new_files = Some((VersionRef { hash, ..version }, files));
             }
         }
-        // Assignments without variables must keep working during an upgrade.
+        // Older nodes cannot apply `PutRenderedGroup`, so during an upgrade, groups without variables use `PutGroup`.
         let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
         let proposal = if needs_rendering && (is_supported || !values.is_empty()) {
             let rendered = Rendered {
@@ -98,7 +98,7 @@ impl GroupChange {
         })
     }
 
-    /// Replaces "the newest version" with its number, so that concurrent uploads cannot cause another rejection.
+    /// Pins an unspecified version to the newest one, so that concurrent uploads cannot cause a retry to be rejected.
     pub(super) fn pin_version(&mut self, fleet: &Fleet) {
         if let Assign::Version {
             configuration,
@@ -119,7 +119,8 @@ impl PreparedChange {
         files.map(|file| file.body.len()).sum()
     }
 
-    /// Rejects the change if the members of the group in `after` lack components that the new files require.
+    /// Rejects the change if the group's members lack components that the new files require. `after` is the fleet with
+    /// the change applied.
     pub(crate) async fn check_components(
         &self,
         api: &Api,
@@ -137,7 +138,7 @@ impl PreparedChange {
     }
 }
 
-/// Checks rendered files. The parser's message is omitted, because it may quote a value.
+/// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.
 async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), Problem> {
     let found = heavy(move || {
         check::first_unreadable(&files).map(|(file, line)| match &*file.name {

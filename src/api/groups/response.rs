@@ -13,7 +13,7 @@ use super::counts::{AffectedAgents, MemberCounts, OverlapCounts};
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
-/// A page of groups, by name.
+/// A page of groups, sorted by name.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct GroupList {
     pub(super) applied_index: u64,

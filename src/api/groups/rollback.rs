@@ -25,7 +25,7 @@ pub(crate) async fn lift(
     change_group(&api, query, write, proposal).await
 }
 
-/// Reverts all agents at once to the previously settled version.
+/// Reverts the group to its previously settled version, on all members at once.
 pub(crate) async fn revert(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn operators_create_enrollment_tokens_for_one_day_at_most() {
+    async fn operators_can_only_create_enrollment_tokens_that_expire_within_a_day() {
         let app = TestApp::new();
         for (ttl, status) in [(Some(86_400), 201), (Some(86_401), 403), (None, 403)] {
             let request = app

@@ -123,7 +123,7 @@ impl Operation {
         self
     }
 
-    /// Sets the query parameters from their type.
+    /// Sets the query parameters to the fields of `T`.
     pub(crate) fn query<T: IntoParams>(mut self) -> Operation {
         let parameters = T::into_params(|| Some(ParameterIn::Query));
         self.query = parameters
@@ -265,7 +265,7 @@ fn remove_null_type(schema: &mut Value) {
     }
 }
 
-/// Limits an unsigned integer without a maximum to 64 bits.
+/// Sets the maximum of an unsigned integer to `u64::MAX`, unless it already has one.
 fn add_maximum(schema: &mut Value) {
     if schema["type"] == "integer" && schema["minimum"] == 0 && schema["maximum"].is_null() {
         schema["maximum"] = json!(u64::MAX);

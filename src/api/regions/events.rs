@@ -1,10 +1,9 @@
 //! Merges the event streams of several clusters, and emits `region.changed` when another cluster (a *region*) becomes
 //! reachable or unreachable.
 //!
-//! A merged stream always contains the stream of this cluster, because that stream checks the caller and sends
-//! keep-alives.
-//! Each region's stream is read only as fast as the client reads. After an interruption, it resumes from the last
-//! event id of that region.
+//! A merged stream always contains the stream of this cluster, because that stream checks the caller's credentials and
+//! sends keep-alives. Each region's stream is read only as fast as the client reads. After an interruption, a region's
+//! stream resumes from its own last event id.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -194,7 +193,7 @@ pub(super) async fn merged(
             open: None,
         });
     }
-    // The client loads its lists once the response begins. Subscribe first, so that it misses no later change.
+    // The client loads its lists once the response begins, so subscribe before responding, or it could miss changes.
     let opening: Vec<_> = readers.iter_mut().map(RegionEventReader::connect).collect();
     for (opened, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
         match opened {

@@ -122,7 +122,7 @@ impl FromRequestParts<Api> for InvitedCluster {
     }
 }
 
-/// Authenticates a request from another cluster. Reads get the viewer role, so that secrets stay in this cluster.
+/// Authenticates a request from another cluster. Read requests get the viewer role, which cannot see secrets.
 pub(in crate::api) fn identify<B>(
     api: &Api,
     request: &http::Request<B>,

@@ -45,8 +45,8 @@ use crate::tasks::Tasks;
 
 /// How often a node looks for new regions, and for connections whose key is no longer trusted.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// The time limit for receiving the body of a request that accepts an invitation or exchanges rosters (the keys and
-/// addresses of a cluster's nodes).
+/// The time limit for receiving a request body when a caller accepts an invitation or sends its roster (the keys and
+/// addresses of its nodes).
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum interval at which this node writes an invited cluster's roster to the log.
 const ROSTER_WRITE_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ struct RegionServer {
 }
 
 impl Api {
-    /// Serves invited clusters and periodically calls the added regions, until `tasks` is stopped.
+    /// Serves the clusters that this cluster has invited, and periodically calls its regions, until `tasks` is stopped.
     pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
         drop(
             self.regions
@@ -86,7 +86,7 @@ impl Api {
                 ..self.clone()
             },
             routers: Arc::default(),
-            // Use a separate group, so that shutdown does not wait for the connections of other clusters.
+            // Use a separate task group, so that shutdown does not wait for the connections of other clusters.
             tasks: tasks.group(),
             runtime: Handle::current(),
         });
@@ -226,7 +226,7 @@ async fn accept(
         Some(Arc::clone(&own_name)),
         RegionStep::Accept(key, read_roster(&acceptance.roster)?),
     );
-    // A used or expired token must not write to the log.
+    // Apply the proposal to a copy first, so that a used or expired token causes no write to the Raft log.
     apply_to_copy(&api, &view, origin(&parts, name), &proposal)?;
     if own_name != acceptance.region {
         return Err(Problem::new(
@@ -270,7 +270,7 @@ async fn exchange_rosters(
         .roster
         .is_some_and(|stored| roster.supersedes(&stored))
     {
-        // The task outlives the request, so that a caller cannot skip the pause by closing its connection.
+        // The task outlives the request, so that a caller cannot bypass `ROSTER_WRITE_INTERVAL` by disconnecting.
         let (api, name) = (api.clone(), Arc::clone(&name));
         Tasks::new().spawn(async move {
             if let Ok(_guard) = write_lock.try_lock() {

@@ -41,7 +41,7 @@ pub(super) struct NewInvitation {
 /// A new invitation.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct CreatedInvitation {
-    /// The secret, which works once. Null when the request is replayed.
+    /// The single-use invitation token. Null when the request is replayed.
     token: Option<String>,
     /// A shell command that accepts the invitation in the other cluster. Null when the request is replayed.
     command: Option<String>,
@@ -111,7 +111,7 @@ pub(super) async fn create(
             .propose(&api, change(&form.name, own_name.clone(), step))
             .await?,
     )?;
-    // A replayed request finds the original invitation, whose secret is not stored.
+    // On a replay, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
     let text = stored

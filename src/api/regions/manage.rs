@@ -164,7 +164,7 @@ fn acceptance_error(region: &str, error: &CallError) -> Problem {
         .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
 }
 
-/// `DELETE /regions/{name}`. If the region is reachable, it also removes its invitation for this cluster.
+/// `DELETE /regions/{name}`. Also asks the region, if it is reachable, to revoke its invitation for this cluster.
 pub(super) async fn remove(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,

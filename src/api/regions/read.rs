@@ -34,7 +34,7 @@ pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone, Debug)]
 pub(in crate::api) struct PageKeys {
     pub(in crate::api) page: PageRequest,
-    /// Two keys per item: the sort key for merging the regions' pages, and the key for its `continue` token.
+    /// Two keys per item: the sort key for merging the regions' pages, and the key for the item's `continue` token.
     pub(in crate::api) keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -98,7 +98,7 @@ impl ClusterAnswers {
                     answer => Some(buffered(with_positions(answer?).await?).await?),
                 },
             };
-            // Release the slot, so that a slow region cannot block local requests. Each region has its own limit.
+            // Release the permit, so that a slow region cannot block local requests. Each region has its own limit.
             permit.inspect(RequestPermit::release);
             Ok::<_, Problem>(answer.map(|answer| (Arc::clone(&scope.own_name), answer)))
         };

@@ -28,7 +28,7 @@ use crate::view::timestamp::rfc3339;
 
 /// How long a read waits for a region.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// The maximum number of reads in progress per region. Changes and contacts do not count.
+/// The maximum number of reads in progress per region. Write requests and contacts are not counted.
 const READS_MAX: usize = 32;
 
 /// The regions that this node is calling.
@@ -37,7 +37,7 @@ pub(in crate::api) struct RegionRegistry {
     /// The key of this node, and the tasks that contact regions.
     pub(super) started: OnceLock<(Arc<NodeKey>, Tasks)>,
     remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,
-    /// Held while answers are merged, which takes several times their size in memory.
+    /// Allows only one merge at a time, because merging needs several times as much memory as the answers themselves.
     pub(super) merge_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -148,7 +148,7 @@ impl Api {
     }
 }
 
-/// Builds a request to a region. The host is a placeholder, because the key identifies the server.
+/// Builds a request to a region. The host is a placeholder, because the server is identified by its TLS key.
 pub(super) fn request(
     own_name: &str,
     method: Method,
@@ -261,7 +261,7 @@ impl Remote {
     }
 }
 
-/// Returns the problem with which a region has answered, if this version of Ampora defines its error code.
+/// Converts a region's error response to a [`Problem`], if this version of Ampora knows the error code.
 pub(super) fn refusal(region: &str, error: &CallError) -> Option<Problem> {
     let CallError::Refused { code, detail } = error else {
         return None;

@@ -1,5 +1,5 @@
-//! The OpenAPI description of `/regions`, and of the query parameter `region`, which addresses other operations to
-//! other clusters.
+//! The OpenAPI description of `/regions`, and of the query parameter `region`, which directs a request to other
+//! clusters.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +116,7 @@ pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
         (&SCHEMAS_WITH_INCOMPLETE[..], "incomplete", incomplete),
     ] {
         for name in names {
-            // A wrong name leaves an unused schema, which a test of the OpenAPI document detects.
+            // A misspelled name creates an unused schema, which a test of the OpenAPI document detects.
             schemas.entry((*name).to_owned()).or_default()["properties"][field] = schema.clone();
         }
     }

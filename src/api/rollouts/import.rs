@@ -1,9 +1,7 @@
-//! Starts a rollout for an operator of another cluster, within the limits of the invitation that allows that cluster to
-//! call this one.
+//! Starts a rollout for an operator of another cluster, within the limits set by that cluster's invitation.
 //!
-//! The version is stored in the configuration `CLUSTER.NAME`. Without the cluster's name as a prefix, it would become
-//! the newest version
-//! of a local configuration, and could reach groups that the invitation does not cover.
+//! The version is stored in the configuration `CLUSTER.NAME`. Without the calling cluster's name as a prefix, it would
+//! become the newest version of a local configuration, and could reach groups that the invitation does not cover.
 
 use std::collections::BTreeMap;
 
@@ -154,7 +152,7 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
     Ok(())
 }
 
-/// Checks the members of the group against the selector and the limit of the invitation.
+/// Checks the members of the group against the invitation's `selector` and `max_affected`.
 async fn check_members(
     fleet: &Fleet,
     InvitedCluster { name, invitation }: &InvitedCluster,
@@ -229,7 +227,7 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
     ))
 }
 
-/// Stores a version if its rollout would start, and responds with a preview of that rollout. A dry run stores nothing.
+/// Stores a version if its rollout passes all checks, and responds with a rollout preview. A dry run stores nothing.
 async fn store(
     starter: &RolloutStarter<'_>,
     mut start: StartRollout,

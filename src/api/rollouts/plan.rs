@@ -83,8 +83,8 @@ impl NewStage {
     }
 }
 
-/// The limits that stop a rollout, as percentages of the agents covered so far. A limit is at least
-/// `rollout.quarantine_failures` and at most 1000 agents.
+/// The limits that stop a rollout, as percentages of the agents covered so far. The resulting number of agents is
+/// at least `rollout.quarantine_failures` and at most 1000.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RolloutGates {
@@ -134,7 +134,7 @@ impl RolloutGates {
     }
 }
 
-/// The action when a gate reaches its limit. `rollback`, the default, also quarantines the version.
+/// The action to take when a gate reaches its limit. `rollback`, the default, also quarantines the version.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum OnGate {

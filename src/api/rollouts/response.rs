@@ -47,7 +47,7 @@ pub(crate) struct RolloutBody {
     group: Arc<str>,
     #[schema(example = "1042")]
     pub(super) id: String,
-    /// `slow-start` begins with ten agents and doubles as they confirm. `all-at-once` reaches all
+    /// `slow-start` begins with ten agents and doubles that number as they confirm. `all-at-once` reaches all
     /// agents immediately. `staged` follows `stages`.
     plan: &'static str,
     /// The reason for the current state, if any.
@@ -66,17 +66,17 @@ pub(crate) struct RolloutBody {
     started_at: String,
     /// The name of the token that started the rollout.
     started_by: Arc<str>,
-    /// `scheduled`, `running`, `soaking` (every agent has answered, and failures still count), `waiting` (for the
-    /// change
-    /// window or an operator), `paused`, `rolling_back`, `succeeded`, `rolled_back`, `cancelled` or `replaced`.
+    /// `scheduled`, `running`, `soaking` (every agent has answered, but failures can still stop the rollout), `waiting`
+    /// (for the change window or an operator), `paused`, `rolling_back`, `succeeded`, `rolled_back`, `cancelled` or
+    /// `replaced`.
     state: &'static str,
     to: GroupVersion,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     until: Option<String>,
 }
 
-/// Agent counts of a rollout. Agents that appear only in `agents` have not received the version or
-/// not responded yet.
+/// Agent counts of a rollout. Agents that are counted only in `agents` have not yet received the version, or have
+/// not yet responded.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutCounts)]
 struct RolloutCountsBody {

@@ -193,7 +193,7 @@ impl RolloutStarter<'_> {
             Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(boxed_start)),
             None => Proposal::StartRollout(boxed_start),
         };
-        // Ignore a rejection here, because this node's state may be outdated. Applying the log entry decides.
+        // Ignore a rejection here, because this node's state may be outdated. The log entry is checked when applied.
         let simulated = dry_run::apply_to_copy(api, view, write.step_origin(), &proposal);
         if !self.allow_missing
             && let Ok((after, _)) = simulated

@@ -76,7 +76,7 @@ async fn every_route_requires_a_role_unless_it_is_public() {
 }
 
 #[tokio::test]
-async fn writes_require_an_operator_and_administration_an_admin() {
+async fn each_route_requires_the_expected_role() {
     for route in routes() {
         let admin_paths = [
             "/api/v1/audit",
@@ -260,7 +260,7 @@ async fn stalled_body_times_out() {
 }
 
 #[tokio::test]
-async fn entry_paths_redirect_to_the_api_documentation() {
+async fn api_root_paths_redirect_to_the_api_documentation() {
     let app = TestApp::new();
     for path in super::DOCS_REDIRECTS {
         let response = app.request(Method::GET, path).send().await;
@@ -327,7 +327,7 @@ async fn encoded_body_is_rejected() {
 }
 
 #[tokio::test]
-async fn invalid_keys_bodies_and_parameters_report_their_location() {
+async fn malformed_requests_are_rejected_with_the_error_location() {
     let app = TestApp::new();
     let response = app
         .write(Method::PUT, "/groups/edge")

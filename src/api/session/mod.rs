@@ -71,7 +71,7 @@ pub(crate) struct Session {
 #[schema(as = LoginLink)]
 pub(crate) struct Link {
     expires_at: String,
-    /// The code follows the `#`, so that it appears in no access log.
+    /// The login code is in the URL fragment, so that it appears in no access log.
     url: String,
 }
 
@@ -263,7 +263,7 @@ pub(crate) async fn create_link(
         change,
     )
     .await?;
-    // The public address may lead to another node, which would not know a link stored only on this node.
+    // The public URL may route to another node, so do not use it for a link that is stored only on this node.
     let public = api
         .settings
         .public_url

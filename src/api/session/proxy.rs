@@ -14,7 +14,7 @@ const USER_BYTES_MAX: usize = 128;
 /// Returns the user that a trusted proxy names, or `None` if the headers are absent or must be ignored.
 ///
 /// # Errors
-/// 401 if a header is invalid or repeated. In a repeated header, one value may come from the client.
+/// 401 if a header is invalid or repeated. A repeated header could contain a value forged by the client.
 pub(crate) fn proxy_user<B>(
     api: &Api,
     request: &http::Request<B>,

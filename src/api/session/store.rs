@@ -84,7 +84,7 @@ impl SessionScope {
             idempotency: None,
         };
         let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
-        // The audit log has a size limit, so a viewer's changes are not audited: they could evict other records.
+        // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
         let proposal = if token.role > Role::Viewer {
             proposal.by_operator(author.client.0.to_string().into())
         } else {

@@ -128,7 +128,7 @@ async fn the_twenty_first_session_ends_the_oldest() {
 }
 
 #[tokio::test]
-async fn a_link_works_once_for_a_minute_and_does_not_extend_a_session() {
+async fn a_link_is_single_use_expires_after_a_minute_and_does_not_extend_a_session() {
     let app = TestApp::new();
     let first = sign_in(&app, "admin").await;
     let expired_link = link(&app, &first).await;
@@ -147,7 +147,7 @@ async fn a_link_works_once_for_a_minute_and_does_not_extend_a_session() {
 }
 
 #[tokio::test]
-async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
+async fn a_write_authenticated_by_cookie_must_come_from_the_same_origin() {
     let app = TestApp::new();
     let cookie = sign_in(&app, "admin").await;
     for (name, value, status) in [
@@ -201,7 +201,7 @@ async fn a_session_created_without_a_quorum_stays_read_only() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_behind_waits_for_the_session() {
+async fn a_lagging_node_waits_until_the_session_is_replicated() {
     // Both nodes generate the same random numbers, so signing in on `behind` simulates replication from `ahead`.
     let (ahead, behind) = (TestApp::new(), TestApp::new());
     let cookie = sign_in(&ahead, "admin").await;
@@ -272,7 +272,7 @@ async fn user_headers_require_a_trusted_proxy_and_proxy_auth() {
 }
 
 #[tokio::test]
-async fn guessing_is_limited_and_does_not_reach_the_log() {
+async fn failed_sign_ins_are_rate_limited_and_write_no_log_entries() {
     let app = TestApp::new();
     let index = async || app.get("/groups").await.ok(200)["applied_index"].clone();
     let before = index().await;

@@ -47,7 +47,7 @@ pub(super) struct Concern {
     filter: Option<String>,
 }
 
-/// Lists the current problems, errors before warnings. If there are too many, the problems of agents are dropped first.
+/// Lists the current problems, errors before warnings. If there are too many, agent problems are dropped first.
 pub(super) fn concerns(
     index: &AgentIndex,
     status: &RaftStatus,
@@ -107,7 +107,7 @@ pub(super) fn concerns(
 }
 
 impl Concern {
-    /// Returns the fields that cause an event when they change.
+    /// Returns the fields that are compared to decide whether the summary has changed.
     pub(super) fn content(&self) -> impl PartialEq {
         (&self.text, &self.message, self.agents, &self.groups)
     }

@@ -34,7 +34,7 @@ pub(crate) struct FleetSummary {
     cluster: ClusterSummary,
     /// At most 50 problems that an operator has to solve, the most severe first.
     attention: Vec<Concern>,
-    /// The last 24 hours, or the time since this node started. Empty in events.
+    /// Data points for the last 24 hours, or since this node started if that is shorter. Empty in the event stream.
     trend: Vec<TrendPoint>,
     applied_index: u64,
 }
@@ -75,7 +75,7 @@ impl FleetSummary {
         let fleet = &index.fleet;
         let nodes = cluster::member_ids(&View::from(index), status);
         let unreachable = api.backend.unreachable();
-        // Without a quorum, the log cannot record that a node is gone.
+        // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
         let is_down = |id: &_| {
             fleet.node(*id).is_none_or(|node| !node.live)
                 || !status.quorum && unreachable.contains(id)

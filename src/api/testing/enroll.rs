@@ -8,7 +8,7 @@ use ampora_raft::records::EnrollmentToken;
 use super::{TestApp, WALL_MS};
 
 impl TestApp {
-    /// Enrolls an agent with a new token that gives it these labels, sorted by key.
+    /// Enrolls an agent with a new token that assigns `labels` to it. The labels must be sorted by key.
     pub(crate) fn enroll(&self, uid: InstanceUid, labels: &[(&str, &str)]) {
         let labels = labels.iter();
         let token = EnrollmentToken {

@@ -8,7 +8,7 @@ use ampora_raft::rows::{Row, RowKey};
 use super::TestApp;
 
 impl TestApp {
-    /// Modifies or deletes a stored audit record.
+    /// Replaces a stored audit record with the result of `change`, or deletes it if that is `None`.
     pub(crate) fn tamper(&self, seq: u64, change: impl FnOnce(AuditRecord) -> Option<AuditRecord>) {
         let mut state = self.memory.state.lock();
         let key = RowKey::Audit(seq);

@@ -108,7 +108,7 @@ async fn last_admin_token_cannot_be_revoked() {
 }
 
 #[tokio::test]
-async fn invalid_token_requests_are_rejected_with_a_pointer() {
+async fn validation_errors_point_to_the_invalid_field() {
     let app = TestApp::new();
     let assert_rejected = |form: Value, pointer: &'static str| {
         let request = app.create_token("/tokens", form);

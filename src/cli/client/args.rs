@@ -56,7 +56,7 @@ Examples:
 }
 
 impl ConnectionArgs {
-    /// Uses the configuration file that a subcommand names, if any.
+    /// Overrides the node's configuration file with `file`, if it is `Some`.
     fn prefer_file(&mut self, file: Option<std::path::PathBuf>) {
         self.source.config = file.or(self.source.config.take());
     }

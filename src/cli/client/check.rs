@@ -35,7 +35,7 @@ pub struct CollectorArgs {
     connection: ConnectionArgs,
 }
 
-/// An input file, with its path and the name by which findings (errors and warnings) refer to it.
+/// A file to check. Findings (errors and warnings) refer to it by `name`; the output shows its `path`.
 struct InputFile {
     path: String,
     name: String,
@@ -271,7 +271,7 @@ logs
     }
 
     #[test]
-    fn agents_that_lack_a_component_are_an_error() {
+    fn missing_component_is_reported_as_an_error() {
         let missing = json!({"agents": 2, "kind": "exporter", "type": "kafka", "examples": ["u1"]});
         let report = json!({"missing_components": [missing]});
         let text = report_text(&report, &[]);

@@ -74,7 +74,7 @@ pub(super) fn find(
         |explicit: Option<PathBuf>, name| explicit.or_else(|| env_var(name).map(PathBuf::from));
     let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
     let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
-    // An https URL on this machine may need the local node's certificate, unless a CA file is given.
+    // Without a CA file, a loopback https URL may have to be verified against the local node's certificate.
     let is_trust_known = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trust_known(url)
@@ -138,8 +138,8 @@ fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns the configured data directory. If that is the default and does not exist, falls back to `system_dir`,
-/// provided that it exists.
+/// Returns `system_dir` if it exists and `configured` is the default directory but does not exist. Otherwise returns
+/// `configured`.
 fn choose_data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
     let exists = |path: &Path| path.try_exists().unwrap_or(true);
     let is_default = configured == Config::default().node.data_dir;
@@ -149,8 +149,8 @@ fn choose_data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
     configured
 }
 
-/// Fails if no node is using the directory. Otherwise the command might reach a different node that now listens on the
-/// same address.
+/// Fails if no node is using the directory. Without this check, the command might reach a different node that now
+/// listens on the same address.
 fn ensure_running(data_dir: &Path, is_explicit: bool) -> Result<(), ClientError> {
     match store::is_in_use(data_dir) {
         Some(false) => Err(ClientError::NotRunning(data_dir.to_owned())),

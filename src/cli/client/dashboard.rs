@@ -47,7 +47,7 @@ pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), 
     Ok(())
 }
 
-/// Starts the default browser, if there is one. Only HTTP(S) URLs are opened, because the node supplies the URL.
+/// Starts the default browser, if there is one. Only HTTP(S) URLs are opened, because `url` is untrusted input.
 fn open_in_browser(url: &str) {
     if url.starts_with("http://") || url.starts_with("https://") {
         // The browser gets its own process group, so that Ctrl-C does not end it.

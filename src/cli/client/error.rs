@@ -19,7 +19,7 @@ pub enum ClientError {
         /// The cause.
         source: std::io::Error,
     },
-    /// Files are invalid. The text lists each file with its error.
+    /// One or more input files are invalid. The text lists each file with its error.
     #[error("{0}")]
     InvalidFiles(String),
     /// A file cannot be written.

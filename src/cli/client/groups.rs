@@ -217,7 +217,7 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
 async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let mut body = request_body(&args)?;
     let before = context.client.get(Call::get(&["groups", &args.name]));
-    // The request fails for a new group, which has no previous state.
+    // Ignore errors: this request fails if the group does not exist yet.
     let before = before.await.ok();
     let revision = args.variables.merge_into(&mut body, before.as_ref());
     let call = Call::new(Method::PUT, &["groups", &args.name])
@@ -411,7 +411,7 @@ fn connected_text(group: &Value) -> String {
     }
 }
 
-/// Returns a hint for a failing rollout, even without a quarantine, whose threshold small groups never reach.
+/// Returns a hint if the next version is quarantined or agents have failed. Small groups never trigger a quarantine.
 fn recovery_hint(group: &Value) -> Option<String> {
     let name = cell(group, "/name");
     let can_revert = ["/next/version", "/previous/version"]

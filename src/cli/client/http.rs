@@ -28,7 +28,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum number of retries of one call.
 const RETRIES_MAX: u32 = 2;
-/// Upper limit for `Retry-After`.
+/// Maximum wait before a retry, even if `Retry-After` requests a longer one.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The body of a request.
@@ -123,8 +123,7 @@ impl Client {
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }
-        // Redirects and proxies from the environment are disabled, because they would leak the
-        // token.
+        // Do not follow redirects or use proxies from the environment, because either could leak the token.
         let mut http = reqwest::Client::builder();
         if settings.url.scheme() == "https" {
             let tls = trust::client_settings(&settings.trust, settings.identity.as_deref())?;
@@ -178,8 +177,8 @@ impl Client {
         Ok(self.call(call).await?.body)
     }
 
-    /// Fetches a health probe, regardless of its status. Probes are outside `/api/v1` and need no
-    /// token. Returns `None` if this listener has no probes.
+    /// Requests a health probe and returns the response, whatever its HTTP status. Probes are outside `/api/v1` and
+    /// need no token. Returns `None` if the server does not serve probes at this address.
     pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<RestResponse>, ClientError> {
         let call = Call::get(&[]);
         let response = self.send(&call, path, None).await?;

@@ -28,7 +28,7 @@ use crate::live::query::reserved_key;
 const EXPIRES_DEFAULT_S: u64 = 3600;
 /// Maximum value of `--expires-in`, in seconds.
 const EXPIRES_MAX_S: u64 = 604_800;
-/// Extra time to wait for a delivery that was sent just before it expired. A restart may take 120 s, and the rest is a
+/// Extra time to wait for a delivery that was sent just before it expired: 120 s for the agent to restart, plus a
 /// margin.
 const OUTCOME_WAIT_S: u64 = 150;
 /// The polling interval starts short, because a dispatch may finish immediately.
@@ -85,8 +85,8 @@ struct TargetArgs {
 
 /// Rejects a selector with a key that has a special meaning in filters, such as `group`.
 ///
-/// The selector is sent as a filter, so such a key would match other agents than the user intends. Syntax errors are
-/// left to the node.
+/// The selector is sent as a filter, where such a key would not be treated as a label. Syntax errors are left for the
+/// node to report.
 fn parse_label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
         Some(key) => Err(format!(
@@ -178,7 +178,7 @@ pub(super) async fn run(
         let eligible = number(&dry_run, "/eligible");
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
         bulk::confirm(context, eligible, effect, &options)?;
-        // The confirmation does not cover agents that appeared after the dry run.
+        // Limit the dispatch to the confirmed number, because more agents may match now than in the dry run.
         body["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
     }
     let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(body));

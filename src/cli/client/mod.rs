@@ -1,7 +1,7 @@
 //! Commands that talk to a running node, with one module per resource. They share the HTTP client
 //! and the output formats.
 //!
-//! All their information about the fleet comes from the REST API.
+//! The commands get all information about the fleet from the REST API.
 
 use tokio::runtime::{Builder, Runtime};
 

@@ -108,8 +108,8 @@ fn is_uid_prefix(text: &str) -> bool {
             .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// Finds the item whose id, or else whose name, is `text`. Fails if the name is ambiguous; `what` is the kind of item
-/// for that error message.
+/// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `what` names
+/// the kind of item in the error message.
 pub(super) fn find<'a>(
     what: &str,
     text: &str,

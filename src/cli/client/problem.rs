@@ -1,4 +1,4 @@
-//! Formats a node's error response (`application/problem+json`) with locations and a hint.
+//! Formats a node's error response (`application/problem+json`), including where the request is invalid and a hint.
 
 use std::fmt;
 

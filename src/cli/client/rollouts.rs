@@ -46,8 +46,8 @@ Examples:
 }
 
 impl RolloutsCommand {
-    /// Takes the node's configuration file from the subcommand's options. For `start`, `--config`
-    /// names the configuration to roll out.
+    /// Takes the path of the node's configuration file from `--config`. Returns `None` for `start`, where that option
+    /// names the configuration to roll out instead.
     pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
         match self {
             Self::Start(_) => None,

@@ -37,8 +37,8 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
     }
 }
 
-/// Fetches `/health/ready` and `/cluster`, and returns them with the node's readiness. Without a
-/// valid token, the result has an error in place of the cluster.
+/// Fetches `/health/ready` and `/cluster`. Returns the combined response and whether the node is ready. Without a
+/// valid token, the response has `cluster_error` instead of `cluster`.
 async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientError> {
     let client = &context.client;
     let ready = client.probe(&["health", "ready"]).await?;

@@ -139,8 +139,8 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
     }
 }
 
-/// Builds a warning about the tokens that were created with a revoked admin token. Those tokens stay valid, because
-/// programs may depend on them.
+/// Builds a warning about the tokens that the admin token `id` created before it was revoked. Those tokens stay valid,
+/// because programs may depend on them.
 fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     let tokens = items(list, "items");
     let revoked = tokens.iter().find(|item| cell(item, "/id") == id)?;

@@ -1,7 +1,7 @@
 //! Prints a response once or, with `--watch`, again whenever it changes.
 //!
-//! An event from the node's event stream only triggers a new request. The content of events is ignored, so it is
-//! harmless to miss some during a reconnect.
+//! Events from the node's event stream serve only as a signal to fetch the response again. Their content is ignored,
+//! so it is harmless to miss some during a reconnect.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -68,8 +68,8 @@ pub(super) async fn show_on_events(
     }
 }
 
-/// Notifies `changed` whenever the event stream sends data or ends. This includes keep-alive comments, which therefore
-/// refresh the ages on the screen.
+/// Notifies `changed` whenever the event stream sends data or ends. Keep-alive comments count as data, so displayed
+/// ages such as `5m ago` are refreshed even without events.
 async fn notify_on_events(
     context: &CommandContext,
     events: Call<'_>,
@@ -100,7 +100,7 @@ const VOLATILE_FIELDS: [&str; 9] = [
     "snapshot_index",
 ];
 
-/// Returns a response without its [`VOLATILE_FIELDS`] fields.
+/// Returns a copy of a response without the [`VOLATILE_FIELDS`].
 fn strip_volatile(response: &Value) -> Value {
     match response {
         Value::Object(fields) => {

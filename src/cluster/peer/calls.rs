@@ -18,7 +18,7 @@ use super::key::KeyHash;
 use super::trust::PeerIdentity;
 use super::usage::NodeUsage;
 
-/// The maximum number of agents in a [`PeerCall::LastSeen`]: one page of a list.
+/// The maximum number of agents in a [`PeerCall::LastSeen`], enough for one page of the agent list.
 pub(super) const UIDS_MAX: usize = 1000;
 
 /// The maximum number of headers in a forwarded poll.
@@ -36,8 +36,8 @@ const TEXT_BYTES_MAX: usize = 1024;
 pub enum PeerCall {
     /// A Raft request; answered by [`PeerAnswer::Raft`].
     Raft(RaftRequest),
-    /// Requests the node's identity, which a caller with only a join token may also do; answered by
-    /// [`PeerAnswer::Hello`].
+    /// Requests the node's identity; answered by [`PeerAnswer::Hello`]. Non-members with a join token may also make
+    /// this call.
     Hello(Hello),
     /// The obsolete join request, which is always refused.
     Redeem(LegacyJoinRequest),
@@ -54,7 +54,7 @@ pub enum PeerCall {
     History(Query),
     /// Announces the caller's `host:port`; answered by [`PeerAnswer::Members`].
     AnnounceAddress(Arc<str>),
-    /// Requests the node's resource usage, from feature level 5 on; answered by [`PeerAnswer::Usage`].
+    /// Requests the node's resource usage; answered by [`PeerAnswer::Usage`]. Requires feature level 5.
     Usage,
 }
 
@@ -292,8 +292,8 @@ fn are_headers_within_limits(headers: &[(Arc<str>, Bytes)]) -> bool {
     headers.len() <= HEADERS_MAX && bytes.sum::<usize>() <= HEADER_BYTES_MAX
 }
 
-/// Handles calls from other nodes. A future is dropped when its call times out or the connection
-/// closes.
+/// Handles calls from other nodes. The future that a method returns is dropped when the call times out or the
+/// connection closes.
 pub trait PeerHandler: Send + Sync + 'static {
     /// Handles a Raft request.
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse>;

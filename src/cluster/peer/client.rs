@@ -208,8 +208,8 @@ impl Peers {
         Err(unexpected_answer(&answer))
     }
 
-    /// Returns the peers that are known to be unreachable. Only a leader or candidate has this
-    /// information.
+    /// Returns the peers that are known to be unreachable. Only a leader or candidate calls its peers often enough to
+    /// detect outages.
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<NodeId> {
         let outages = &self.shared.context.outages;
@@ -306,7 +306,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
 }
 
 /// Requests to join the cluster through the node at `address`, which must hold one of the
-/// `expected_keys` keys. Adds the proof that this node holds `own_key` to the request.
+/// `expected_keys`. The request is sent with a proof that this node holds `own_key`.
 ///
 /// # Errors
 /// Fails if the address is unreachable, or the node there has an unexpected key or does not know
@@ -349,8 +349,8 @@ pub async fn hello_at(
     Err(unexpected_answer(&answer))
 }
 
-/// Announces this node's address to the member at `address`, which must hold one of the `expected_keys`
-/// keys. Returns the addresses that have been announced to that member.
+/// Announces this node's address to the member at `address`, which must hold one of the `expected_keys`.
+/// Returns the addresses that have been announced to that member.
 ///
 /// # Errors
 /// Fails if no member responds at the address.

@@ -48,7 +48,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// An idle connection is closed after this time, which is shorter than the server's timeout.
+/// An idle connection is closed after this time, which is shorter than the listener's idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A peer must be silent for at least this long before its connection is closed, even if calls time out sooner.
@@ -65,7 +65,7 @@ pub struct KeyRejected;
 /// A class of calls. Each lane has its own connection, so that urgent calls never queue behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Elections and replication, which wait only for the disk.
+    /// Election and replication calls, which the peer can answer without waiting for a commit.
     Raft,
     /// Raft calls that wait for a commit, and therefore stall without a quorum.
     Log,
@@ -304,7 +304,7 @@ struct LinkConnection {
     endpoint: PeerEndpoint,
     slots: Arc<Semaphore>,
     pending: Mutex<BTreeMap<u64, PendingCall>>,
-    /// The boot time in milliseconds at which bytes last arrived, or 0 if none have.
+    /// When bytes last arrived, in milliseconds since boot, or 0 if none have arrived.
     received: AtomicU64,
     /// The outage tracker, which is notified when the first response arrives.
     watch: Option<OutageWatch>,

@@ -33,11 +33,11 @@ use crate::telemetry::peers::PeerRejection;
 /// The total connection limit. Above it, the oldest connection without a member's key is evicted.
 const CONNECTIONS_MAX: usize = 256;
 
-/// The limit per address for connections that have not presented a member's key.
+/// The limit per IP address for connections that have not presented a member's key.
 const PER_ADDRESS_MAX: usize = 16;
 
-/// The connection limit per member: one for each of the four lanes (classes of calls), as many again during reconnects,
-/// and two spare.
+/// The connection limit per member: one for each of the four lanes (classes of calls), four more for reconnects, and
+/// two spare.
 ///
 /// Above the limit, the oldest connection is closed, since it may be half-open.
 const PER_MEMBER_MAX: usize = 10;
@@ -301,8 +301,8 @@ async fn serve_region(
     permit.ended.run_until_cancelled(serving).await;
 }
 
-/// Logs a connection with this node's own key. The caller runs on a copy of this data directory, since a node never
-/// calls itself.
+/// Logs a connection that presented this node's own key. A node never calls itself, so the other process must be
+/// running on a copy of this data directory.
 fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
     if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
         tracing::warn!(

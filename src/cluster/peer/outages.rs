@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use super::address_book::AddressBook;
 use crate::clock::SystemClock;
 
-/// An outage is logged once it has lasted this long, which is longer than the restart of a node.
+/// An outage is logged once it has lasted this long. A normal restart takes less time, so it is not logged.
 const LOG_THRESHOLD: Duration = Duration::from_secs(5);
 
-/// If two attempts are further apart than this, the second failure starts a new outage, because the peer may have been
+/// If two failed attempts are further apart than this, the second starts a new outage, because the peer may have been
 /// up in between.
 const ATTEMPT_GAP_MAX: Duration = Duration::from_secs(15);
 

@@ -18,7 +18,7 @@ use crate::net::limits::WriteTimeout;
 /// An authenticated connection from another cluster.
 pub type RegionStream = server::TlsStream<WriteTimeout<TcpStream>>;
 
-/// Serves other clusters. Their keys never give access to the calls between members.
+/// Serves other clusters. Their keys never authorize the calls that are reserved for members.
 pub trait RegionHandler: Send + Sync + 'static {
     /// Returns `true` if the key belongs to an invitation or to a node of an invited cluster.
     fn trusts(&self, key: &KeyHash) -> bool;

@@ -41,7 +41,7 @@ pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
 /// snapshot has been installed.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
-/// The time limit for a payload, counted from the arrival of its header.
+/// The time limit for receiving a payload, counted from the arrival of its header.
 const PAYLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection is closed after this long without calls. The client normally closes it earlier.
@@ -266,7 +266,8 @@ async fn run_calls(
         tokio::select! {
             Some(job) = jobs.recv() => running.push(handle_request(context, job)),
             Some(answered) = running.next() => {
-                // This never waits, because each call holds a slot until its response is written.
+                // The channel is never full: it has room for one response per slot, and each call holds its slot
+                // until its response is written.
                 if done.send(answered).await.is_err() {
                     break;
                 }

@@ -44,7 +44,7 @@ pub(super) struct FakeHandler {
     pub(super) gate: Semaphore,
     /// The last caller.
     pub(super) caller: watch::Sender<Option<PeerIdentity>>,
-    /// The token and node key of each join request.
+    /// The hashes of the token key and the node key of each join request.
     pub(super) joined: watch::Sender<Vec<(KeyHash, KeyHash)>>,
 }
 
@@ -82,7 +82,7 @@ pub(super) fn response(index: u64) -> RaftResponse {
     serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("the response should parse")
 }
 
-/// The size of the largest body.
+/// The maximum size of a valid body.
 pub(super) const LARGE_BYTES: usize = 8 * 1024 * 1024;
 
 /// The hash of a body that exceeds the frame limit.

@@ -216,7 +216,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
     // A node that joins again with the same key is a member.
     one.trust
         .set_members(&[(two.key.key_hash(), NodeId(9))].into());
-    // Retry until its previous connection has closed.
+    // Retry until the node's previous connection has closed.
     let retrying = async { while two.poll(&one, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, retrying).await;
     answered.expect("poll should succeed");
@@ -351,8 +351,7 @@ async fn an_unreachable_node_is_retried_with_backoff() {
     while attempts.load(Ordering::Relaxed) < 6 {
         assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
     }
-    // Six attempts have five pauses between them. The first lasts at least 25 ms, and each minimum is twice the
-    // previous one.
+    // Six attempts have five pauses between them. The minimum pause starts at 25 ms and doubles each time.
     let minimum = Duration::from_millis(25 + 50 + 100 + 200 + 400);
     assert!(SystemClock.elapsed(start_micros) >= minimum);
     tasks.stop();
@@ -412,7 +411,7 @@ async fn a_large_body_does_not_delay_other_calls() {
     tokio::pin!(body_call);
     tokio::select! {
         biased;
-        body = &mut body_call => panic!("passed a stalled proxy: {body:?}"),
+        body = &mut body_call => panic!("the body call should stall: {body:?}"),
         () = small_calls => {}
     }
     let body = body_call

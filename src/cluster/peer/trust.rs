@@ -46,8 +46,8 @@ pub enum PeerIdentity {
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys {
     sets: Arc<ArcSwap<KeySets>>,
-    /// The handler that checks the keys of other clusters. The reference is weak because the handler refers to the
-    /// whole node.
+    /// The handler that checks the keys of other clusters. The reference is weak to avoid a cycle, because the
+    /// handler holds references to the rest of the node.
     regions: Arc<OnceLock<Weak<dyn RegionHandler>>>,
     /// The key derived from `cluster.secret`, and the server name under which this node presents it.
     shared: Option<Arc<(NodeKey, String)>>,
@@ -67,7 +67,7 @@ impl TrustedKeys {
         Self::default()
     }
 
-    /// Creates a set that accepts `shared`, the key derived from `cluster.secret`, like the key of a join token.
+    /// Creates a set that trusts `shared`, the key derived from `cluster.secret`, as if it belonged to a join token.
     /// `address` is this node's entry in `cluster.seeds`.
     #[must_use]
     pub fn with_shared(shared: NodeKey, address: &str) -> Self {
@@ -104,7 +104,7 @@ impl TrustedKeys {
         });
     }
 
-    /// Sets the keys of removed nodes, so that they can be notified.
+    /// Sets the keys of removed nodes, so that those nodes can be notified of their removal.
     pub fn set_removed(&self, removed: &BTreeMap<KeyHash, RemovalNotice>) {
         if self.sets.load().removed == *removed {
             return;
@@ -217,7 +217,7 @@ pub(super) fn client_settings(
     Ok(settings)
 }
 
-/// Returns the peer's key after a completed handshake, if it negotiated one of the protocols.
+/// Returns the peer's key after a completed handshake, or `None` if no ALPN protocol was negotiated.
 pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
     connection.alpn_protocol()?;
     let certificate = connection.peer_certificates()?.first()?;

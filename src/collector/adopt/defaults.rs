@@ -10,7 +10,7 @@ use super::Adoption;
 use super::setting::SettingValue;
 use crate::collector::components::{Component, ComponentKind, normalized};
 
-/// The known defaults, in the shape of a configuration.
+/// The known defaults, structured like a collector configuration.
 pub(super) static DEFAULTS: LazyLock<SettingValue> = LazyLock::new(|| {
     SettingValue::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
 });
@@ -76,7 +76,7 @@ fn lost_field(name: &str, settings: &SettingValue) -> Option<&'static str> {
 }
 
 /// Rewrites reported values that would have a different meaning in a configuration file. For example, a disabled
-/// protocol is reported as `grpc: null`, which would enable it.
+/// protocol is reported as `grpc: null`, but in a file that line enables the protocol.
 fn rewrite_as_input(setting: &mut SettingValue) {
     match setting {
         SettingValue::Null => {}

@@ -1,4 +1,4 @@
-//! Adoption: turns the configuration that an agent reports it is running into one that can be assigned to other agents.
+//! Adoption: turns an agent's effective configuration into one that can be assigned to other agents.
 //!
 //! The input is redacted first, so the result reveals nothing that the viewer role cannot already read.
 
@@ -98,7 +98,8 @@ impl Adoption {
                     .to_owned(),
             );
         }
-        // Other agents, and supervisors whose collector has not started, report files as they were written.
+        // Only a running collector fills in defaults. Other agents, and supervisors whose collector has not started,
+        // report files as they were written.
         let has_defaults = !is_raw
             && extension_has(&["capabilities", "reports_effective_config"])
             && sections

@@ -27,8 +27,8 @@ pub(super) enum SettingValue {
 }
 
 impl SettingValue {
-    /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which collectors never
-    /// report.
+    /// Parses a text that collectors accept. Returns `None` if it contains aliases or merge keys, which collectors
+    /// never report.
     pub(super) fn parse(text: &str) -> Option<SettingValue> {
         SettingValue::from_node(&tree::read(text, 0)?, DEPTH_MAX)
     }

@@ -80,10 +80,10 @@ pub(super) fn remove_telemetry(
     }
 }
 
-/// Turns the supervisor's list of attributes into plain entries.
+/// Turns the supervisor's list of attributes into plain `name: value` entries.
 ///
-/// A supervisor merges plain entries with its own attributes, whereas a list replaces them. A list without the
-/// supervisor's attributes must come from the user's configuration, so it is kept.
+/// Plain entries are merged with the supervisor's own attributes, whereas a list replaces those attributes. A list
+/// that lacks the supervisor's attributes must therefore come from the user's configuration, and is left unchanged.
 fn flatten_attributes(resource: &mut SettingEntries) {
     let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;

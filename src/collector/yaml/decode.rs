@@ -55,7 +55,7 @@ pub(super) struct NodeDecoder<'a> {
 }
 
 impl<'a> NodeDecoder<'a> {
-    /// Decodes a document. The root of a configuration must be a map or null.
+    /// Decodes a document. If `is_root` is set, the document must be a map or null.
     ///
     /// # Errors
     ///
@@ -88,7 +88,7 @@ impl<'a> NodeDecoder<'a> {
         Ok(())
     }
 
-    /// Accepts a scalar or a list, except at the root.
+    /// Rejects a scalar or a list at the root, and accepts it elsewhere.
     fn reject_at_root<E: Error>(self, summary: NodeSummary) -> Result<NodeSummary, E> {
         if self.is_root {
             return Err(E::custom(
@@ -211,7 +211,7 @@ impl KeyDecoder<'_> {
         Ok(key)
     }
 
-    /// Accepts a non-string key, except at the top level.
+    /// Rejects a non-string key in the root map, and accepts it elsewhere.
     fn reject_at_root<E: Error>(&self, key: impl fmt::Display) -> Result<String, E> {
         if self.map.is_root {
             return Err(E::custom(

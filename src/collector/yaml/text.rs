@@ -9,7 +9,7 @@ use super::SyntaxError;
 
 /// Maximum nesting depth. The decoder has the same limit.
 const DEPTH_MAX: usize = 128;
-/// Maximum number of opening brackets after the point where [`check_depth`] fails to parse.
+/// Maximum number of opening brackets after a syntax error, beyond which [`check_depth`] cannot measure the depth.
 const BRACKETS_MAX: usize = 1024;
 /// A substitute for characters that are plain text to go-yaml but not to the parser.
 const SUBSTITUTE: char = '\u{a789}';
@@ -76,7 +76,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
                 continue;
             }
             Ok(_) => continue,
-            // This parser implements another YAML version, so collectors may still read the file.
+            // This parser implements a different YAML version than go-yaml, so collectors may still accept the file.
             Err(error) => {
                 let rest = text.get(error.marker().byte_offset().unwrap_or(0)..);
                 let rest = rest.unwrap_or(text).bytes();
@@ -100,7 +100,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 ///
 /// In a plain scalar inside brackets, go-yaml accepts `:` before a comma or bracket and rejects
 /// `?`; the parser does the opposite. go-yaml also treats a byte order mark after the start as
-/// text. In all other contexts, the replacements are ordinary text like the originals.
+/// text. In all other contexts, both the originals and their replacements are ordinary text.
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
     let mut copied_up_to = 0;

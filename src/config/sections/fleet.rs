@@ -15,7 +15,7 @@ use crate::config::{
 /// The upper limit of `agents.forget_after_seconds`: ten years. A larger value is probably in the wrong unit.
 const FORGET_SECONDS_MAX: u64 = 315_360_000;
 
-/// The lower limit of `cluster.log_max_bytes`. The log is purged in steps and must be large enough for two of them.
+/// The lower limit of `cluster.log_max_bytes`. The log is purged in chunks and must hold at least two chunks.
 const LOG_BYTES_MIN: u64 = 8 * 1024 * 1024;
 const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
@@ -44,7 +44,7 @@ impl Default for AgentsSection {
 /// Rollout settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RolloutSection {
-    /// The number of failing agents that quarantines a version in a group.
+    /// The number of agents in a group that must fail before a version is quarantined there.
     pub quarantine_failures: u32,
     /// How long a gradual rollout (slow start) waits for an agent to confirm the new version.
     pub confirm_timeout: Duration,

@@ -14,7 +14,7 @@ use crate::config::{
 /// A hundred years, in days.
 const RETENTION_DAYS_MAX: u32 = 36_500;
 
-/// The minimum size of the spool, the local files that store history. It holds one minute of events from 10 000 agents.
+/// The minimum size of the spool (the local history files): enough for one minute of events from 10 000 agents.
 const SPOOL_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
 /// How a connection to Postgres is protected.
@@ -22,7 +22,7 @@ const SPOOL_BYTES_MIN: u64 = 16 * 1024 * 1024;
 pub enum PostgresTls {
     /// No encryption.
     Disable,
-    /// Encrypted; the server is not checked.
+    /// Encrypted; the server's certificate is not verified.
     Require,
     /// Encrypted; the server's certificate must be signed by a trusted CA.
     VerifyCa,
@@ -51,7 +51,7 @@ pub struct PostgresSection {
     pub read_url_file: Option<PathBuf>,
     /// Maximum number of connections from this node to each server.
     pub max_pool_size: u32,
-    /// The TLS mode. `None` means `verify-full`, except on loopback.
+    /// The TLS mode. If `None`, the URL's `sslmode` applies, or else `verify-full` for remote servers.
     pub tls: Option<PostgresTls>,
 }
 

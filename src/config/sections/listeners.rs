@@ -48,7 +48,7 @@ pub struct AdminSection {
     pub trusted_proxies: Vec<IpNetwork>,
     /// Host names accepted in addition to IP addresses and `localhost`.
     pub hosts: Vec<String>,
-    /// The address of the dashboard in browsers, without a trailing slash.
+    /// The URL at which browsers reach the dashboard, without a trailing slash.
     pub public_url: Option<String>,
     /// Whether trusted proxies may set the user and the role in request headers.
     pub proxy_auth: bool,

@@ -1,4 +1,4 @@
-//! An IP network in CIDR notation, as `trusted_proxies` lists them.
+//! An IP network in CIDR notation, as used in `trusted_proxies`.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 

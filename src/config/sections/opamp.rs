@@ -58,7 +58,7 @@ pub struct OpampSection {
     pub write_timeout: Duration,
     /// Maximum rate at which agents are asked to report their full state.
     pub full_states_per_second: u32,
-    /// Maximum rate of those requests, measured in bytes of the requested reports.
+    /// Maximum number of bytes of full-state reports that this node requests per second.
     pub full_state_bytes_per_second: u32,
     /// Time limit for the first request of a new connection.
     pub request_timeout: Duration,

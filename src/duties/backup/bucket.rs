@@ -34,7 +34,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// The maximum size of a response, enough for a page of 1 000 objects.
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The header with which the store verifies an upload.
+/// The header that carries an upload's checksum, which the store verifies.
 const CHECKSUM_HEADER: &str = "x-amz-checksum-sha256";
 
 pub(super) struct Bucket<'a> {

@@ -1,4 +1,4 @@
-//! The `backup` duty: stores a verified backup at every interval, and deletes the oldest ones.
+//! The `backup` duty: periodically stores a verified backup, and deletes the oldest ones.
 //!
 //! One node at a time makes backups: the holder of the `backup` lease. Each backup is recorded in the replicated log,
 //! so the next holder continues the schedule. Old backups are deleted only after that log entry is committed, which
@@ -60,7 +60,7 @@ struct PreparedBackup {
 
 /// A place that holds backups.
 trait Destination {
-    /// Stores a backup durably. It never appears under its name while it is incomplete.
+    /// Stores a backup durably. An incomplete backup is never visible under `name`.
     async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()>;
 
     /// Returns the names that start with `prefix`.
@@ -121,7 +121,8 @@ impl BackupDuty {
             view.fleet.meta().feature_level >= SCALE_LEVEL,
             "the schedule starts after `ampora cluster finalize-upgrade`"
         );
-        // A new cluster, such as an empty one after the loss of all disks, must not delete its predecessor's backups.
+        // The prefix contains the lineage, so that a new cluster (such as an empty one after the loss of all disks)
+        // cannot delete its predecessor's backups.
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);
         let time = rfc3339(wall_ms).replace(['-', ':'], "");
         let name = format!("{prefix}{:012}_{time}{SUFFIX}", view.applied_index);
@@ -166,7 +167,7 @@ impl BackupDuty {
             .context("it is stored, but older ones were not deleted")
     }
 
-    /// Writes a backup and verifies it by reading it back. Fails before the disk becomes too full for the log.
+    /// Writes a backup and verifies it by reading it back. Fails rather than use up the space that the log needs.
     fn prepare(&self, fleet: &Fleet, header: &Header) -> anyhow::Result<PreparedBackup> {
         let mut file = tempfile::tempfile_in(&self.data_dir)?;
         let (disk, mut sha256) = (Disk::new(&self.data_dir, None), Sha256::new());

@@ -15,7 +15,7 @@ use crate::duties::leases::LeaseGuard;
 /// change to any of them.
 const PLAN_INTERVAL_MS: u64 = 500;
 
-/// The open bulk actions. If another node takes over the duty, it loses only the timers, which restart.
+/// The timers of the open bulk actions. They are not replicated, so they restart if another node takes over the duty.
 #[derive(Debug, Default)]
 pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_is_due_after_it_was_planned_without_interruption() {
+    fn a_step_is_due_once_the_plan_has_been_unchanged_for_its_delay() {
         let step = || {
             Some(BulkStep {
                 after_ms: 10,

@@ -62,7 +62,7 @@ impl Drop for CountOnDrop<'_> {
     }
 }
 
-/// Returns a proposal without effect that any duty may make.
+/// Returns a proposal that has no effect and is allowed under any lease.
 fn no_op(node: u64, epoch: Epoch) -> Proposal {
     Proposal::MarkDeliveries(MarkDeliveries {
         node: NodeId(node),
@@ -84,7 +84,10 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let epoch = nodes.node(2).liveness.epoch();
         assert!(old_lease.propose(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
-        assert!(!old_lease.holds(), "the lease expired on its own clock");
+        assert!(
+            !old_lease.holds(),
+            "the holder should see the expiry locally"
+        );
         let view = nodes.consensus.view();
         let liveness = view
             .fleet

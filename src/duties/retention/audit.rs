@@ -12,7 +12,7 @@ use ampora_raft::records::AuditRecord;
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
 
-/// The interval between checks. A few minutes do not matter for records that are kept for days.
+/// The interval between checks. It can be long, because retention periods are measured in days.
 const PERIOD: Duration = Duration::from_secs(600);
 
 const DAY_MS: u64 = 86_400_000;

@@ -70,7 +70,7 @@ impl ExportProgress {
         }
     }
 
-    /// Reads the cursors of a lineage. On failure, the previous values remain.
+    /// Reloads the export cursors of a lineage from Postgres. On failure, the previous values remain.
     async fn refresh(&self, postgres: &PostgresHandle, lineage: u128) -> Result<(), Error> {
         let Some(cursors) = &self.0 else {
             return Ok(());

@@ -39,7 +39,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: Retentio
                 PERIOD
             }
             Err(error) => {
-                // The exporter already reports an unreachable server.
+                // Transient errors, such as an unreachable server, are already reported by the exporter.
                 if !error.is_transient() {
                     postgres.report_failure(PostgresTask::Retention, error.reason());
                 }

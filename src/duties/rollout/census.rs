@@ -106,7 +106,7 @@ fn add_member(
     };
     let session = fleet.valid_session(record);
     let placement = fleet.placement_in(&group.name, record, candidate.hash);
-    if has_stale_failure(record, candidate) {
+    if failed_in_earlier_rollout(record, candidate) {
         census.earlier_failures.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
@@ -195,8 +195,8 @@ fn status(
 /// The member only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
 ///
-/// While the first batch is open, its agents stay in it if they may have received the version. This includes the agents
-/// of a dead node, because that node may have died before it recorded its latest offers.
+/// While the first batch is open, a disconnected agent remains part of it if the agent may have received the version.
+/// This includes the agents of a dead node, because that node may have died before it recorded its latest offers.
 fn disconnected_status(
     record: &AgentRecord,
     candidate: &Candidate,
@@ -256,7 +256,7 @@ fn is_inconclusive(record: &AgentRecord, open: &RolloutRecord) -> bool {
         })
 }
 
-fn has_stale_failure(record: &AgentRecord, candidate: &Candidate) -> bool {
+fn failed_in_earlier_rollout(record: &AgentRecord, candidate: &Candidate) -> bool {
     record.config.failed_hash == Some(candidate.hash) && !candidate.failed.contains(&record.uid)
 }
 

@@ -123,8 +123,8 @@ pub async fn perform(lease: LeaseGuard) {
 /// Checks every active rollout once. Returns the fleet time of the next check and the duration of
 /// the census.
 ///
-/// The pause after a round is a multiple of that duration. The duration therefore excludes the time spent waiting for
-/// commits; otherwise a leader failure would cause a pause of minutes.
+/// The duration excludes the time spent waiting for commits, because the pause after a round is a multiple of it:
+/// a commit delayed by a leader failure would otherwise pause the duty for minutes.
 async fn run_round(
     lease: &LeaseGuard,
     state: &mut RoundState,
@@ -193,7 +193,7 @@ async fn advance_group(
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (still_unhealthy, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
     let members = watch.peak_size(candidate.hash, census.connected);
-    // The timeout gives slow collectors the time to withdraw their failures.
+    // The rollout fails only after the timeout, because a slow collector may still recover, which clears its failure.
     let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
         && fleet.has_non_guest_failure(group, candidate);
     let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
@@ -247,7 +247,7 @@ async fn advance_group(
     checks.into_iter().flatten().min()
 }
 
-/// Returns whether a running rollout has no agent left that could confirm its version, or its current stage.
+/// Returns whether all agents of a running rollout have failed. In a staged rollout, only the current stage counts.
 fn have_all_failed(
     open: &RolloutRecord,
     census: &Census,
@@ -271,8 +271,8 @@ fn have_all_failed(
     have_failed && open.state == RolloutState::Running
 }
 
-/// Returns a `Count` step if uncounted agents have stayed unhealthy, or a gate (a limit on failed agents) has already
-/// been reached.
+/// Returns a `Count` step if agents have stayed unhealthy and are not yet counted as failed, or if a gate (a limit on
+/// failed agents) has already been reached.
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,

@@ -5,7 +5,7 @@
 //! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
 //! When a batch is complete, the number of covered agents grows by the share of the batch that
 //! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
-//! ten agents is evaluated together with the preceding agents.
+//! ten agents is evaluated together with agents of earlier batches.
 //!
 //! Each agent has a fixed position in the rollout order, its placement. A rollout normally covers the agents whose
 //! placement is below a threshold. Until an agent has confirmed the version, the batch is an explicit list of agents
@@ -30,7 +30,7 @@ pub const FIRST_BATCH: usize = 10;
 /// Groups below this size start with a single agent.
 pub const SMALL_GROUP: usize = 2 * FIRST_BATCH;
 
-/// The time after which a batch in which no agent has polled is extended to other agents.
+/// If no agent of a batch has polled within this time, the batch is extended to other agents.
 pub const QUIET_MS: u64 = 10_000;
 
 /// A member's status with respect to the next version.
@@ -72,7 +72,7 @@ pub struct PlannerInput<'a> {
     pub candidate: &'a Candidate,
     /// The time within which the agents of a batch must confirm the version.
     pub timeout_ms: u64,
-    /// Fleet time since which the batch has been open and observed by this duty.
+    /// Fleet time at which the batch was opened or this duty started, whichever is later.
     pub since_ms: u64,
     /// Fleet time at which the batch was first seen to be complete.
     pub complete_since_ms: Option<u64>,

@@ -200,7 +200,7 @@ pub async fn propose_progress(
     }
     *last_proposed_ms = now_ms;
     let has_more = notes.len() > ROLLOUT_NOTES_MAX;
-    // Finished rollouts go first, because they need no space in later entries.
+    // Finished rollouts go first: once their note is applied, they no longer take up space in progress entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
     let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
@@ -301,13 +301,13 @@ pub(super) mod tests {
         assert_eq!(
             at(empty, None, 900),
             WaitingFor::AgentsOrOperator,
-            "it has not settled"
+            "the version has not settled"
         );
         assert_eq!(at(populated, Some(100), 160), WaitingFor::Time(161));
         assert_eq!(
             at(populated, Some(100), 161),
             WaitingFor::AgentsOrOperator,
-            "no agent runs it"
+            "no agent runs the version"
         );
         assert_eq!(at(empty, Some(100), 161), WaitingFor::Nothing);
         populated.confirmed = 1;

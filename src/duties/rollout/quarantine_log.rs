@@ -12,7 +12,7 @@ use ampora_raft::records::Quarantined;
 
 use crate::view::redact;
 
-/// When the duty starts, it assumes that the previous holder has reported all quarantines older than this.
+/// Quarantines older than this when the duty starts are assumed to have been reported by the previous lease holder.
 const RECENT_MS: u64 = 60_000;
 
 /// The quarantines already seen. Bounded by the quarantines in the fleet.

@@ -13,7 +13,7 @@ pub(crate) struct StageCensus {
     /// The counts of each opened stage.
     pub(super) stages: Vec<StageTally>,
     pub(super) coverage: Coverage,
-    /// Fleet time at which the next lost agent counts as disconnected.
+    /// The earliest fleet time at which an agent that lost its connection starts to count as `disconnected`.
     pub(super) next_ms: Option<u64>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct StageTally {
     pub(super) newly_unhealthy: u32,
     /// Members that lost their connection after they were sent the version.
     pub(super) lost: u32,
-    /// Lost members that have not reconnected in time.
+    /// The members counted in `lost` that have not reconnected in time.
     pub(super) disconnected: u32,
 }
 
@@ -48,8 +48,8 @@ impl StageCensus {
         }
     }
 
-    /// Counts a member. A member outside all stages that has the version counts toward the current stage's gates, but
-    /// cannot confirm that stage.
+    /// Counts a member. If it has the version but is not in any opened stage, it counts toward the current stage's
+    /// gates, but cannot confirm that stage.
     pub(super) fn add(
         &mut self,
         fleet: &Fleet,

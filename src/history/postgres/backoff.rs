@@ -30,7 +30,7 @@ impl Backoff {
         self.next = FIRST_DELAY;
     }
 
-    /// Returns 50 to 100% of the current delay, then doubles it.
+    /// Returns 50 to 100% of the current delay, and doubles the delay for the next call.
     pub(crate) fn next_delay(&mut self) -> Duration {
         let [jitter]: [u8; 1] = self.entropy.bytes();
         let backoff = self.next.mul_f64(0.5 + f64::from(jitter) / 512.0);

@@ -17,13 +17,13 @@ use crate::history::writer::FlushWatch;
 use crate::telemetry::history::{self as counted, DropReason};
 use crate::telemetry::names;
 
-/// The polling interval while no events are flushed.
+/// The polling interval while the writer flushes no new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval of health checks while idle, which keep the readiness status current.
 const HEALTH_CHECK_MS: u64 = 5_000;
 
-/// The interval at which the latest state of agents is written to Postgres while events arrive one at a time.
+/// The interval at which the latest state of agents is written to Postgres, even if few events have arrived.
 const LATEST_STATE_INTERVAL_MS: u64 = 1_000;
 
 /// The interval between checks of the schema and partitions.

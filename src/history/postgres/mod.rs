@@ -115,7 +115,7 @@ impl PostgresHandle {
         std::mem::replace(slot, last_error)
     }
 
-    /// Returns a guard to hold while this node performs a duty.
+    /// Returns a guard that clears the error of `task` when dropped. Hold it while this node runs `task` as a duty.
     pub(crate) fn duty_guard(&self, task: PostgresTask) -> DutyGuard {
         DutyGuard(self.clone(), task)
     }
@@ -168,12 +168,12 @@ async fn prepare(handle: &PostgresHandle) -> Result<(), Error> {
         Err(error) => return Err(error),
     }
     let mut connection = servers.primary().await?;
-    // Use the database's clock: a wrong local one would leave stray partitions.
+    // Use the database's clock, because a wrong local clock would create partitions for the wrong days.
     let now_ms = postgres::partitions::now_ms(&mut connection).await?;
     match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
         Ok(_created) => handle.report_success(PostgresTask::Partitions),
         Err(error) if error.is_transient() => return Err(error),
-        // In the meantime, rows go to the nearest partition.
+        // Until the missing partitions are created, rows go to the nearest existing one.
         Err(error) => handle.report_failure(PostgresTask::Partitions, error.reason()),
     }
     handle.prepared.send_replace(true);

@@ -130,7 +130,7 @@ async fn full_spool_is_trimmed_before_the_next_append() {
     drop(flush_guard);
     wait_for_flush(&mut flushed, 5_000).await;
     let peak = memory.stored_counts.lock().1;
-    assert!(peak <= 10 + GROUP_EVENTS, "{peak} events at once");
+    assert!(peak <= 10 + GROUP_EVENTS, "the spool held {peak} events");
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use crate::live::row::AgentRow;
 use crate::live::state::{AgentState, named_enum};
 use crate::view::timestamp::rfc3339;
 
-/// The estimated memory of an agent event: its text, and the records that it keeps alive.
+/// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
 const AGENT_EVENT_BYTES: usize = 1536;
 
 named_enum! {
@@ -119,11 +119,12 @@ impl LiveEvent {
 pub(crate) struct AgentChange {
     kind: LiveKind,
     pub(super) before: Option<Arc<IndexedAgent>>,
-    /// The new state, or the last one of a forgotten agent.
+    /// The agent after the change. For a forgotten agent, this is its last state before removal.
     pub(crate) agent: Arc<IndexedAgent>,
-    /// The failing component.
+    /// The collector component that the agent reports as failing, if known.
     pub(crate) component: Option<Arc<str>>,
-    /// The first log entry in the batch that changed the agent. `None` if a timeout or a node caused the change.
+    /// The first log entry in the batch that changed the agent. `None` if only a timeout or a change of the agent's
+    /// node affected it.
     pub(crate) first_index: Option<u64>,
     /// The cached encodings, indexed by `[is_redacted][matches]`.
     encodings: [[OnceLock<Arc<str>>; 2]; 2],

@@ -11,10 +11,10 @@ pub(crate) struct EventId {
     pub(crate) lineage: u128,
     /// The index of the last applied log entry.
     pub(crate) index: u64,
-    /// Fleet time, for changes that happen without a log entry.
+    /// Fleet time, which orders changes that happen without a log entry.
     pub(crate) time_ms: u64,
-    /// The Raft term of the current leader, or 0 if none is known. It is separate from the other fields, because nodes
-    /// detect a new leader at different log indexes and times.
+    /// The Raft term of the current leader, or 0 if none is known. It cannot be derived from the other fields, because
+    /// nodes detect a new leader at different log indexes and times.
     pub(crate) term: u64,
 }
 

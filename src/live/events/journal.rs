@@ -25,7 +25,7 @@ pub struct Journal(Mutex<JournalEntries>);
 struct JournalEntries {
     /// Subjects with their log index, oldest first.
     changed: Vec<(u64, Subject)>,
-    /// The changes of all log entries from this index on were recorded. `None` until the first entry after a start.
+    /// The log index from which the journal has no gaps. `None` until this process has applied its first entry.
     complete_from: Option<u64>,
 }
 
@@ -50,8 +50,8 @@ impl Journal {
         );
     }
 
-    /// Removes the changes up to the log index `to`. Returns the first index after `from` at which each object changed,
-    /// or `None` if some changes were not recorded.
+    /// Removes the changes up to the log index `to`. Returns, for each object, the index of its first change after
+    /// `from`, or `None` if some changes were not recorded.
     pub(crate) fn take(&self, from: u64, to: u64) -> Option<BTreeMap<Subject, u64>> {
         let (taken, complete_from) = {
             let mut entries = self.0.lock();

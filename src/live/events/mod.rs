@@ -1,7 +1,7 @@
 //! The event stream: batches of changes, stored in a ring buffer from which every subscriber reads at its own pace.
 //!
-//! A batch is the difference between two states of this node. Subscribers have a position in the ring and no queue, so
-//! a slow subscriber uses no additional memory and does not delay others.
+//! A batch is the difference between two states of the fleet on this node. A subscriber has only a position in the
+//! ring, not a queue, so a slow one uses no additional memory and does not delay others.
 
 mod event;
 mod id;

@@ -9,7 +9,7 @@ use crate::telemetry::live::{self, ResyncReason};
 /// How long a batch is kept, unless the ring is full earlier.
 const RETENTION_MS: u64 = 10 * 60 * 1000;
 
-/// The changes between two states of this node, merged per object.
+/// The changes between two states of the fleet on this node, merged per object.
 #[derive(Debug)]
 pub(crate) struct EventBatch {
     /// The earlier state.
@@ -18,7 +18,7 @@ pub(crate) struct EventBatch {
     pub(crate) id: EventId,
     pub(crate) wall_ms: u64,
     pub(crate) events: Vec<LiveEvent>,
-    /// Whether some changes happened without a log entry. Other nodes may have seen those at a later index.
+    /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
     pub(crate) has_unlogged: bool,
     /// Whether an object may have changed and changed back without an event. If so, a client cannot resume from a
     /// state in the middle of this batch.
@@ -26,7 +26,7 @@ pub(crate) struct EventBatch {
 }
 
 impl EventBatch {
-    /// Returns the log index and fleet time at which a client no longer needs this batch.
+    /// Returns the log index and fleet time that a client must have reached in order to skip this batch.
     fn obsolete_from(&self) -> (u64, u64) {
         (
             self.id.index,
@@ -74,7 +74,7 @@ impl Ring {
 
     /// Appends a batch. Returns `true` if it has events.
     pub(crate) fn push(&mut self, mut batch: EventBatch) -> bool {
-        // A batch without a log entry needs an id of its own.
+        // Changes without a log entry do not advance the index, so advance the time to keep the event ID unique.
         let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged);
         batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
         self.head = Some(batch.id);
@@ -119,7 +119,7 @@ impl Ring {
         self.batches.get(at).map(|(batch, _)| batch)
     }
 
-    /// Returns the number of the first batch that a client needs after `id`, which may come from any node.
+    /// Returns the number of the first batch to send to a client that resumes at `id`. Any node may have issued `id`.
     pub(super) fn resume(&self, id: EventId) -> Result<u64, ResyncReason> {
         let head = self.head.unwrap_or_default();
         if id.lineage != head.lineage {

@@ -13,7 +13,7 @@ use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
 use crate::live::query::AgentFilter;
 use crate::telemetry::live::{self, ResyncReason};
 
-/// A chunk ends at the first event boundary at or beyond this size.
+/// The target size of a chunk, the text that one read returns. Events are never split, so a chunk may be larger.
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// The maximum number of events examined for one chunk. The limit lets other tasks run between chunks.
@@ -82,7 +82,8 @@ impl Subscription {
         }
     }
 
-    /// Returns the next whole events as text, which may be empty, or `None` at the end of the ring.
+    /// Returns the next chunk of events, or `None` at the end of the ring. The chunk is empty if no event is ready to
+    /// be sent.
     pub(crate) fn read(&mut self, wall_ms: u64) -> Option<String> {
         let (batch, end, head) = {
             let ring = self.ring.borrow_and_update();
@@ -169,7 +170,8 @@ impl Subscription {
                     return None;
                 }
                 let matches = filter.matches(&change.agent);
-                // On its previous node, the client may have seen a state between the two that this batch compares.
+                // A client that resumed from another node may have seen a state in the middle of this batch, in which
+                // the agent matched the filter.
                 let may_have_matched = || {
                     change
                         .before

@@ -14,7 +14,7 @@ use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
 pub(crate) struct IndexedAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) record: Arc<AgentRecord>,
-    /// The record without secrets in its description, labels and errors. Same as `record` if there are none.
+    /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
     /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
     name: Arc<str>,
@@ -68,7 +68,7 @@ impl IndexedAgent {
         }
     }
 
-    /// Returns the record whose description and labels a role may see.
+    /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.
     ///
     /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
     pub(crate) fn visible_to(&self, role: Role) -> &AgentRecord {
@@ -100,8 +100,8 @@ impl IndexedAgent {
         errors.find(|error| !error.is_empty())
     }
 
-    /// Returns `true` if the agent lost its node and is expected to reconnect. It counts as disconnected if it does not
-    /// do so in time.
+    /// Returns `true` if the agent lost its node and is expected to reconnect. If it does not reconnect in time, it
+    /// counts as disconnected.
     pub(super) fn is_expected(&self) -> bool {
         self.state == AgentState::Stale && self.owner.is_none()
     }

@@ -28,10 +28,10 @@ use super::state::{Condition, ConfigCondition, StateContext};
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
 const CHUNK: usize = 64;
 
-/// The interval between checks of the reconnection deadlines of agents that lost their node.
+/// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
 const DEADLINE_PERIOD_MS: u64 = 1_000;
 
-/// All agents with a description, at one index of the log.
+/// All agents that have a description, as of one log entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AgentIndex {
     /// The state from which the index was derived.
@@ -59,12 +59,12 @@ pub(crate) struct AgentIndex {
 struct GroupChanges {
     /// Groups whose members may have a different desired configuration.
     assignments: BTreeSet<Arc<str>>,
-    /// Groups that were created or deleted, or have another selector or priority, with their new records.
+    /// The new record of each group that was created or whose selector or priority changed. `None` for a deleted group.
     memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
 }
 
 impl GroupChanges {
-    /// Returns `true` if the agent may belong to another group now.
+    /// Returns `true` if the agent may now belong to a different group.
     fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
         agent
@@ -96,10 +96,10 @@ impl AgentIndex {
             && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_PERIOD_MS
     }
 
-    /// Returns the index of a later state.
+    /// Returns a copy of this index, updated to the later state `fleet`.
     ///
-    /// Changes of agents cost time in proportion to their number. A change of a group or a node takes one pass over
-    /// the index.
+    /// The cost is proportional to the number of changed agents. If a group or a node has changed, the update also
+    /// takes one pass over all agents.
     pub(crate) fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
         let mut next = Self {
             fleet: fleet.clone(),
@@ -224,12 +224,12 @@ impl AgentIndex {
         self.agents.len()
     }
 
-    /// Returns the number of agents in a condition.
+    /// Returns the number of agents with the given condition.
     pub(crate) fn count(&self, condition: Condition) -> usize {
         self.by_condition[condition as usize]
     }
 
-    /// Returns the number of agents whose configuration is in a condition.
+    /// Returns the number of agents with the given configuration condition.
     pub(crate) fn count_config(&self, config: ConfigCondition) -> usize {
         self.by_config[config as usize]
     }

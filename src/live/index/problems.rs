@@ -25,7 +25,7 @@ pub(crate) enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Returns `true` if the agent itself reports the problem. The others are warnings.
+    /// Returns `true` if the agent itself reports the problem. Problems of the other kinds are warnings.
     pub(crate) fn is_error(self) -> bool {
         matches!(self, Self::ConfigFailed | Self::Unhealthy)
     }
@@ -45,7 +45,7 @@ pub(crate) struct SharedProblem {
     pub(crate) filter: String,
 }
 
-/// The key by which agents are grouped.
+/// Identifies a problem. Agents with the same cause are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Cause {
     kind: ProblemKind,
@@ -123,7 +123,7 @@ pub(super) fn add<K: Ord + Clone>(
 }
 
 impl Cause {
-    /// Returns an agent's problem and the wall time at which it began, as far as the record shows.
+    /// Returns an agent's problem and the wall time at which it began, estimated from the agent's record.
     fn of(agent: &IndexedAgent) -> Option<(Self, u64)> {
         let record = &agent.record;
         let (kind, since_ms) = match (agent.condition, agent.config) {

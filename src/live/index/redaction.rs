@@ -22,7 +22,8 @@ pub(super) struct Redactor {
 }
 
 impl Redactor {
-    /// Returns the record without secrets. `previous` is an earlier entry with the same description and labels.
+    /// Returns the record without secrets. `previous` is the agent's earlier entry in the index, if its description and
+    /// labels have not changed since.
     pub(super) fn record(
         &mut self,
         record: &Arc<AgentRecord>,

@@ -5,8 +5,8 @@ use ampora_raft::records::AgentRecord;
 
 /// The set of three-byte sequences in lower-case texts. Each sequence is hashed to one of 256 bits.
 ///
-/// A typical agent sets a third of the bits. Each trigram of the search text that the agent lacks therefore excludes
-/// the agent with a probability of two thirds.
+/// A typical agent sets a third of the bits. If the agent lacks a trigram of the search text, that trigram therefore
+/// rules it out with a probability of two thirds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trigrams([u64; 4]);
 
@@ -63,13 +63,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_part_of_a_text_is_never_ruled_out(parts in any::<[String; 3]>()) {
+        fn a_substring_is_never_ruled_out(parts in any::<[String; 3]>()) {
             prop_assert!(trigrams(&parts.concat()).may_contain(&trigrams(&parts[1])));
         }
     }
 
     #[test]
-    fn most_similar_names_are_ruled_out() {
+    fn a_search_rules_out_most_names_even_if_they_are_similar() {
         let names = (0..1_000).map(|n| trigrams(&format!("host-{n}.fleet.example")));
         let candidates = names.filter(|name| name.may_contain(&trigrams("host-471")));
         assert!((1..20).contains(&candidates.count()));

@@ -32,7 +32,7 @@ impl Column {
         Self::reserved(key).unwrap_or_else(|| Self::Attribute(key.clone()))
     }
 
-    /// Returns the column if filters give this key a meaning other than a label.
+    /// Returns the column of a key that is reserved for filters, such as `state`, or `None` for any other key.
     pub(super) fn reserved(key: &Key) -> Option<Self> {
         let Key::Label(name) = key else { return None };
         Some(match &**name {

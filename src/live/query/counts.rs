@@ -8,7 +8,7 @@ use super::{AgentFilter, Column};
 use crate::live::index::AgentIndex;
 use crate::live::state::{Condition, ConfigCondition};
 
-/// The number of values that are listed for a key.
+/// The maximum number of values that are listed for a key.
 const VALUES_MAX: usize = 50;
 
 /// The name under which the remaining values are counted together.

@@ -23,7 +23,7 @@ const CANDIDATES_STEP: usize = 128;
 pub(crate) struct AgentFilter {
     /// All of these must hold. Values of `text` are in lower case.
     conditions: Vec<Expr>,
-    /// The trigrams of the texts that every match contains.
+    /// The trigrams of the search texts that every matching agent must contain.
     trigrams: Trigrams,
     pub(super) role: Role,
 }
@@ -108,7 +108,7 @@ impl AgentFilter {
         }
     }
 
-    /// Returns the first `limit` agents after `after`, by uid, that match the filter and `accepts`.
+    /// Returns, in uid order, the first `limit` agents after `after` that satisfy both the filter and `accepts`.
     ///
     /// Equality tests on labels use the fleet's search index instead of a scan.
     pub(crate) fn first(
@@ -143,8 +143,8 @@ impl AgentFilter {
         }
     }
 
-    /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the
-    /// filter matches.
+    /// Builds a selector from the filter's equality tests. If the filter matches an agent, the selector matches that
+    /// agent's unredacted record.
     fn equality_selector(&self) -> Option<Selector> {
         let equalities = self.conditions.iter().filter(|expr| {
             matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
@@ -186,7 +186,8 @@ impl AgentFilter {
     }
 }
 
-/// Returns a second value that a column matches: `connected` for a state, or a configuration name without the version.
+/// Returns a more general value that also matches the agent in this column: for example, `connected` in addition to
+/// `healthy`, or a configuration name without the version.
 fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str> {
     if *column == Column::State {
         return Some(agent.state.as_str());

@@ -13,7 +13,7 @@ use crate::live::index::{AgentIndex, IndexedAgent};
 /// Only this many leading bytes of a value are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;
 
-/// The position of an agent in an order. Keys are always compared in ascending order.
+/// The position of an agent in a sorted list. Keys always sort ascending; a descending [`Order`] inverts their value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SortKey {
     value: Vec<u8>,
@@ -25,7 +25,7 @@ impl SortKey {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
 
-    /// Returns bytes that compare like the key. The encoding must not change, because pages from different regions
+    /// Returns an order-preserving encoding of the key. It must not change, because pages from different regions
     /// (other clusters) are merged by comparing these bytes.
     pub(crate) fn to_ordered_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 * self.value.len() + 18);
@@ -63,7 +63,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Parses a key with an optional `-` before it.
+    /// Parses the name of the key to sort by. A leading `-` selects descending order.
     pub(crate) fn parse(text: &str, role: Role) -> Option<Self> {
         let by = match text.strip_prefix('-').unwrap_or(text) {
             "" | "text" => return None,

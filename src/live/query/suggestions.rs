@@ -14,11 +14,11 @@ use super::{AgentFilter, Column, contains_ignoring_case};
 use crate::live::index::{AgentIndex, IndexedAgent};
 use crate::view::redact;
 
-/// The number of suggested values, and of suggested keys.
+/// The maximum number of suggested values. The same limit applies separately to keys.
 const ITEMS_MAX: usize = 12;
-/// The number of label keys that are examined.
+/// The maximum number of label keys that are examined.
 const KEYS_MAX: usize = 256;
-/// The number of different values that are examined for each key.
+/// The maximum number of distinct values that are examined for each key.
 const VALUES_MAX: usize = 1000;
 /// A key counts as identifying if it has at least this many values and each belongs to a single agent.
 const DISTINCT_MIN: usize = 5;
@@ -33,7 +33,7 @@ const BUILT_IN: [&str; 7] = [
     "agent_type",
     "name",
 ];
-/// Keys that identify an agent, however small the fleet is.
+/// Keys that always count as identifying, even with fewer than [`DISTINCT_MIN`] values.
 const IDENTIFYING: [&str; 3] = ["name", "host.name", "service.instance.id"];
 
 /// A suggested completion of a filter.

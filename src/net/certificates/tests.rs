@@ -28,7 +28,7 @@ impl WatchedFiles {
 }
 
 #[test]
-fn a_new_pair_is_loaded_once_it_is_stable() {
+fn a_new_key_pair_is_loaded_once_it_is_stable() {
     let authority = TestCa::new();
     let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
@@ -131,7 +131,7 @@ fn client_cas_are_reloaded() {
 }
 
 #[test]
-fn expiry_is_logged_daily_from_two_weeks_ahead_and_at_expiry() {
+fn expiry_warnings_begin_two_weeks_early_and_repeat_daily() {
     let watched = WatchedFiles::start(TlsDir::new(&TestCa::new().sign("a.example")));
     let end_s = watched.certificates.validity_state.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));

@@ -17,7 +17,7 @@ fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
 }
 
 #[test]
-fn a_pair_loads_with_and_without_client_cas() {
+fn a_key_pair_loads_with_and_without_client_cas() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
     let validity = load(&tls_dir.tls()).expect("the key pair should load");

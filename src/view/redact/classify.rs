@@ -206,7 +206,7 @@ fn last_word(name: &str) -> String {
     end[start.unwrap_or(end.len())..].to_lowercase()
 }
 
-/// Returns whether a key holds headers, all of whose values are redacted.
+/// Returns whether a key holds a map of headers. All values in such a map are redacted.
 pub(super) fn is_headers(name: &str) -> bool {
     normalize(name).ends_with("headers")
 }
@@ -225,8 +225,8 @@ pub(super) fn is_flag(argument: &str) -> bool {
             && sensitivity(argument) != Sensitivity::None
 }
 
-/// Returns whether `sibling`, a key next to `key` in a map, indicates that the value of `key` is the name of an
-/// attribute, label or header rather than a secret.
+/// Returns whether a map with the field `sibling` uses its `key` field for the name of an attribute, label or header
+/// rather than for a secret, as in `{key: env, action: insert}`.
 pub(super) fn names_attribute(sibling: &str) -> bool {
     const SIBLINGS: [&str; 14] = [
         "action",

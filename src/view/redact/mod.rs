@@ -41,7 +41,7 @@ pub fn body(bytes: &[u8]) -> String {
     edit::apply(&text, find_edits(&text), None).into_owned()
 }
 
-/// Replaces secrets with markers that are equal for equal secrets. [`unmarked`] converts the result
+/// Replaces secrets with markers; equal secrets get the same marker. [`unmarked`] converts the result
 /// for display.
 #[must_use]
 pub fn marked(text: &str, marks: &mut SecretMarkers) -> String {
@@ -151,8 +151,8 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     is_sensitive || matches!(text(value), Cow::Owned(_))
 }
 
-/// Returns whether a selector refers to labels with sensitive names. Both its text and its matches
-/// can reveal secrets.
+/// Returns whether a selector refers to labels with sensitive names. Both the selector's text and the set of agents
+/// that it matches can reveal secrets.
 #[must_use]
 pub fn is_sensitive_selector(selector: &str) -> bool {
     let is_name_char = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);

@@ -4,7 +4,7 @@
 use super::classify::Sensitivity;
 use super::{Span, classify, formats, syntaxes};
 
-/// Words that follow `Bearer` and `Basic` in prose.
+/// Words that are not credentials when they follow `Bearer` or `Basic`, as in "basic authentication".
 const PROSE_WORDS: [&str; 8] = [
     "auth",
     "authentication",
@@ -88,8 +88,9 @@ fn find_url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
 
 /// Returns whether URL user information without a password is a user name rather than a token.
 fn is_user_name(before: &str, user_info: &str) -> bool {
-    let is_shell = before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
-    is_shell || classify::is_harmless(user_info)
+    let is_login_scheme =
+        before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
+    is_login_scheme || classify::is_harmless(user_info)
 }
 
 /// Returns the length of the URL authority, or of the whole word if the password contains an
@@ -216,7 +217,7 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Splits the text before a separator at the start of its optionally quoted key.
+/// Returns the text that precedes the key, and the key itself, for the separator at `separator`. The key may be quoted.
 fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
     let before = text[from..separator].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
@@ -360,7 +361,7 @@ impl IndentedBlock {
         indent > self.indent || indent == self.indent && indented.starts_with("- ")
     }
 
-    /// Redacts the value of a header, or else the whole line, since a secret can resemble a key.
+    /// Redacts the value of a header line. Other lines are redacted entirely, because a secret can look like a key.
     fn redact_line(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
         let value = value_of(body);
         if classify::is_harmless(&body[value.clone()]) {

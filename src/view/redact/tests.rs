@@ -122,7 +122,7 @@ fn settings_of_auth_components_are_checked_individually() {
 }
 
 #[test]
-fn json_strings_are_redacted_regardless_of_component_names() {
+fn json_under_a_sensitive_component_name_is_only_searched_for_patterns() {
     let mut value =
         json!({"bearertokenauth": {"status": "ok", "e": "GET http://u:pw@h failed: password=abc"}});
     json(&mut value);
@@ -306,7 +306,7 @@ fn entries() -> impl Strategy<Value = Vec<GeneratedEntry>> {
     prop::collection::vec(node, 1..6)
 }
 
-/// Writes entries; each key gets a number, because keys of one map are unique.
+/// Appends entries to `text` as YAML. Generated keys end with their index, so that they are unique within a map.
 fn write_entries(
     entries: &[GeneratedEntry],
     indent: usize,

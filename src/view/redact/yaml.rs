@@ -80,7 +80,7 @@ struct OpenCollection {
     has_secret_name: bool,
     /// The indexes of the leaves that are stored under the key `value`.
     values: Vec<Range<usize>>,
-    /// Whether this is the value of a sensitive key, as in `key: {inline: …}`.
+    /// Whether this collection is the value of a sensitive key, as in `key: {inline: …}`.
     wraps_secret: bool,
     /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
     key_is_attribute_name: bool,
@@ -148,7 +148,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
     }
     scanner.scan_comments(text, text.len());
     scanner.redact_deferred();
-    // Almost any text parses as a single scalar, and is better redacted line by line.
+    // Almost any text is valid YAML as a single scalar. Such text is redacted line by line instead.
     is_structured.then_some(YamlSecrets {
         edits: scanner.edits,
         placeholder: scanner.placeholder,
@@ -220,7 +220,8 @@ impl SecretScanner {
         self.finish_node();
     }
 
-    /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`.
+    /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`. Also records whether the item
+    /// is such a flag itself.
     fn follows_flag(&mut self, value: &str) -> bool {
         let Some(frame) = self.frames.last_mut().filter(|frame| !frame.is_map) else {
             return false;

@@ -74,8 +74,9 @@ fn write_audit_records(
                 first.get_or_insert(seq);
                 write_row(&key, &row)?;
             }
-            // the oldest records may be removed during the copy; verifying the chain reports a damaged one as missing
+            // retention may remove the oldest records during the copy
             Ok(None) => {}
+            // a damaged record is skipped; verification of the chain later reports it as missing
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(audit.seq = seq, %error, "a damaged audit record is not included in the snapshot");
             }

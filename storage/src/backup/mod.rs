@@ -30,10 +30,10 @@ pub use export::{BodyRemoved, export};
 pub use read::Reader;
 pub use write::Writer;
 
-/// The first bytes of a backup. The control characters reveal a transfer that converted line ends.
+/// The first bytes of a backup. The control characters detect a transfer that converted line endings.
 const MAGIC: [u8; 16] = *b"ampora backup\r\n\x1a";
 
-/// Format version that this program writes. It reads no newer version.
+/// Format version that this program writes. Backups with a newer version are rejected.
 pub const FORMAT: u32 = 1;
 
 /// Maximum total size of the rows in one chunk. A larger row gets a chunk of its own.

@@ -1,4 +1,4 @@
-//! Tests that any rows can be read back and that any changed byte is detected.
+//! Tests that arbitrary rows can be read back and that any changed byte is detected.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an error that a test does not name fails it"
@@ -125,11 +125,11 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
             };
             assert!(position <= bytes.len() as u64, "{error}");
         }
-        let cut = read(&bytes[..at]).expect_err("a truncated backup should be rejected");
-        match cut {
+        let error = read(&bytes[..at]).expect_err("a truncated backup should be rejected");
+        match error {
             BackupError::NotABackup => assert_eq!(at, 0),
             BackupError::Truncated { offset } => assert_eq!(offset, at as u64),
-            other => panic!("cut at {at}: {other}"),
+            other => panic!("truncated at {at}: {other}"),
         }
     }
     let extended = [bytes.as_slice(), b"\n"].concat();

@@ -98,7 +98,7 @@ pub struct Event {
     pub document: Option<BodyHash>,
 }
 
-/// A redacted body that any number of events may refer to. The hash is that of the bytes that the agent sent.
+/// A redacted body that any number of events may refer to. Its hash is computed before redaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
     /// The hash that names the document.
@@ -110,7 +110,7 @@ pub struct Document {
 /// An event with its number in its stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpooledEvent {
-    /// The number, starting at 1. A gap means that events were deliberately removed and counted.
+    /// The number, starting at 1. A gap means that events were removed from the spool, not lost in a crash.
     pub seq: u64,
     /// The event.
     pub event: Event,

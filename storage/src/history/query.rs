@@ -42,7 +42,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Returns whether the query includes an item of its agent.
+    /// Returns whether `item` matches the query. The item is assumed to belong to the query's agent.
     pub fn matches(&self, item: &Item) -> bool {
         let at_ms = item.position.at_ms;
         self.since_ms.is_none_or(|since| at_ms >= since)
@@ -112,8 +112,8 @@ impl PartialPage {
 
     /// Merges the results of several stores for the same query.
     ///
-    /// If a store has more items, all items older than the end of its part are left to the next page. Otherwise the
-    /// page could skip items that this store has not returned yet.
+    /// If a store has more items than it returned, the merged page ends no later than that store's part, so that the
+    /// next page does not skip the remaining items.
     #[must_use]
     pub fn merge(parts: Vec<Self>, limit: usize) -> Self {
         let end = parts.iter().filter_map(|part| part.next).max();

@@ -44,7 +44,7 @@ impl CrashKv {
         self.inner.lock().unflushed.len()
     }
 
-    /// Returns the last pair from `from` (inclusive) to `to` (exclusive) that survives any crash.
+    /// Returns the last pair from `from` (inclusive) to `to` (exclusive) among the flushed data.
     pub fn last_durable(&self, from: &[u8], to: &[u8]) -> Option<Pair> {
         let inner = self.inner.lock();
         let bounds = (Bound::Included(from), Bound::Excluded(to));

@@ -72,7 +72,7 @@ impl SledKv {
         Ok(kv)
     }
 
-    /// Returns the number of files in `blobs/`. It should be 0, because values are too small for sled to store there.
+    /// Returns the number of files in `blobs/`. It should be 0, because sled stores only large values there.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.

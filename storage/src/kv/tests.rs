@@ -17,7 +17,7 @@ fn put(key: &[u8], value: &[u8]) -> Op {
 }
 
 #[test]
-fn batches_are_visible_at_once_and_ordered() {
+fn written_batches_are_read_back_in_key_order() {
     for_each_store(|kv| {
         kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")])
             .expect("the write should succeed");
@@ -78,7 +78,7 @@ fn a_crash_keeps_flushed_batches_and_a_prefix_of_the_others() {
     }
 }
 
-/// Opens the store once the threads of the previous one have released it.
+/// Opens the store as soon as the background threads of the previous instance have released its file lock.
 fn open_when_closed(path: &std::path::Path) -> SledKv {
     loop {
         match SledKv::open(path, Arc::new(|_| {})) {
@@ -90,7 +90,7 @@ fn open_when_closed(path: &std::path::Path) -> SledKv {
 }
 
 #[test]
-fn a_closed_store_keeps_its_content() {
+fn a_reopened_store_keeps_its_content() {
     let dir = tempfile::tempdir().expect("a temporary directory should be created");
     for start in 0..3_u8 {
         let kv = open_when_closed(dir.path());

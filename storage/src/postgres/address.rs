@@ -35,7 +35,7 @@ pub(super) struct Address {
     pub(super) config: Config,
     /// Hosts, ports and database, for display.
     pub(super) display_name: String,
-    /// The value of `sslmode`, unless it is one that silently falls back to plain text.
+    /// The value of `sslmode`. `None` also for `allow` and `prefer`, which silently fall back to plain text.
     pub(super) tls: Option<SslSetting>,
     /// The value of `sslrootcert`.
     pub(super) authorities: Option<Authorities>,
@@ -67,7 +67,7 @@ impl Address {
         let rest = rest.ok_or("it starts with neither postgres:// nor postgresql://")?;
         let (authority, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         if rest.contains('@') || url.contains('#') {
-            // the apparent host, database or option may be a part of a password
+            // with an unescaped delimiter in the password, a part of it would be parsed as host, database or option
             return Err(ENCODING_HINT.to_owned());
         }
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));

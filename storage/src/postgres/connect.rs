@@ -89,7 +89,7 @@ impl Connector {
 
     /// Returns the factory for pooled connections.
     pub(super) fn manager(&self) -> Manager {
-        // test a connection before reuse, because one that the server closed may not be detected as closed yet
+        // test a connection before reuse, because the server may have closed it without the client noticing
         let recycling = ManagerConfig {
             recycling_method: RecyclingMethod::Verified,
         };

@@ -12,7 +12,7 @@ use crate::history::export::Batch;
 
 /// Returns `true` if the batch must be skipped. Either the cursor is already past the batch, or the database has lost
 /// earlier rows, which must be written first.
-pub(super) fn is_batch_obsolete(position: u64, batch: &Batch<'_>) -> bool {
+pub(super) fn should_skip_batch(position: u64, batch: &Batch<'_>) -> bool {
     position < batch.from || position >= batch.upto
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> 
         .map(Option::unwrap_or_default)
 }
 
-/// Advances a locked cursor; a lower position is ignored. For an event stream, `lineage` identifies the cluster.
+/// Advances a locked cursor; a lower position is ignored. For event streams, `lineage` is the number of the cluster.
 pub(super) async fn advance(
     tx: &Transaction<'_>,
     key: &str,

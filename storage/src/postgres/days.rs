@@ -67,7 +67,7 @@ impl fmt::Display for Day {
     }
 }
 
-/// Formats a time as RFC 3339 in UTC with milliseconds. Times after the year 9999 are shown as its end.
+/// Formats a time as RFC 3339 in UTC with milliseconds. Times are clamped to the end of the year 9999.
 pub fn text(at_ms: u64) -> String {
     let at_ms = at_ms.min(TIMESTAMP_MS_MAX);
     let (day, ms) = (Day::of(at_ms), at_ms % DAY_MS);

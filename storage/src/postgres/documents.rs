@@ -15,7 +15,7 @@ use super::{Error, PooledConnection, Purpose};
 use crate::history::event::{Document, SpooledEvent};
 use ampora_raft::ids::BodyHash;
 
-/// Selects which documents exist.
+/// Selects those of the given hashes whose documents are already stored.
 const SELECT_EXISTING: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";
 
 /// Extends the lifetime of documents that newer events refer to, at most once a day each. Rows are locked in the

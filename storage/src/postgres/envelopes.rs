@@ -154,7 +154,7 @@ FROM dispatch_envelopes
 WHERE instance_uid = $1 AND finished_at <= $2 AND (finished_at, dispatch_id) < ($2, $3)
 ORDER BY finished_at DESC, dispatch_id DESC LIMIT $4";
 
-/// Returns finished deliveries to one agent, newest first. `below` is the end time and the dispatch of the last item
+/// Returns finished deliveries to one agent, newest first. `below` is `finished_ms` and `dispatch` of the last item
 /// of the previous page.
 ///
 /// # Errors

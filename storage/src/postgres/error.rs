@@ -212,7 +212,7 @@ impl Error {
                 server,
                 source: error,
             },
-            // the second one occurs if the URL lacks a required password
+            // "invalid configuration" occurs if the URL lacks a required password
             "authentication error" | "invalid configuration" => Self::Refused {
                 server,
                 server_error: format_with_causes(&error),
@@ -283,7 +283,7 @@ impl Error {
 /// Returns whether an SQLSTATE describes a temporary problem: connections, resources, shutdown and startup, conflicts
 /// with other transactions, and a primary that is currently a replica.
 ///
-/// A query that exceeded its time limit counts as well, because the server is slow.
+/// A query timeout is also temporary, because it indicates a slow server.
 fn is_transient_state(code: &SqlState) -> bool {
     let transient_classes = ["08", "53", "57", "58", "40"];
     transient_classes

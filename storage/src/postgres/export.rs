@@ -51,7 +51,7 @@ enum ExportAttempt {
 /// Writes the events of a batch after the cursor, with the documents that they refer to. Returns the new cursor.
 ///
 /// Missing partitions are created for the last `kept_days` days. Events of other days, or of days whose partition
-/// cannot be created, go to the nearest partition and keep their own time in the body. `lineage` is the number that
+/// cannot be created, go to the nearest partition with their real time in the body. `lineage` is the number that
 /// this database has assigned to the cluster, see [`super::lineage::number`].
 ///
 /// # Errors
@@ -97,7 +97,7 @@ async fn try_write(
     tx.batch("lock", &format!("{UTC_SETTINGS}; {LOCK_TABLE}"))
         .await?;
     let position = cursor::lock(&tx, &key).await?;
-    if cursor::is_batch_obsolete(position, batch) {
+    if cursor::should_skip_batch(position, batch) {
         return Ok(ExportAttempt::Written(position));
     }
     let first = batch

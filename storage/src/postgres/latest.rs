@@ -37,14 +37,15 @@ ON CONFLICT (instance_uid) DO UPDATE SET (at, node_id, kind, state, document) = 
                         WHERE was.state #> ARRAY[n.key, 'order'] >= n.value -> 'order') AS stale
          ) AS compared)";
 
-/// The rank of an event among those of one agent in a batch, see the module documentation.
+/// The sort key of an agent's events within a batch: fence, time and sequence number.
 type EventRank = (Fence, u64, u64);
 
 fn rank(spooled: &SpooledEvent) -> EventRank {
     (spooled.event.fence, spooled.event.at_ms, spooled.seq)
 }
 
-/// Writes the newest event of each kind among the events of a batch after the cursor. Returns the new cursor.
+/// Writes the newest event per agent and kind of a batch, skipping events up to the cursor. Returns the new cursor.
+///
 /// `lineage` is the number of the cluster, see [`super::lineage::number`].
 ///
 /// # Errors
@@ -72,7 +73,7 @@ async fn try_write(
     let key = cursor::latest_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
     let position = cursor::lock(&tx, &key).await?;
-    if cursor::is_batch_obsolete(position, batch) {
+    if cursor::should_skip_batch(position, batch) {
         return Ok(position);
     }
     let mut agents = BTreeMap::<InstanceUid, BTreeMap<EventKind, usize>>::new();

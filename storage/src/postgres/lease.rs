@@ -19,8 +19,8 @@ pub struct LeaseFence {
     pub fence: u64,
 }
 
-/// Records the fence of the lease. The row stays locked until the end of the transaction, so a newer holder waits for
-/// it.
+/// Records the fence of the lease. The row stays locked until the end of the transaction, so a newer holder cannot
+/// write before then.
 ///
 /// # Errors
 /// Fails with [`Error::StaleFence`] if a newer fence was recorded before.

@@ -31,8 +31,8 @@ pub async fn number(connection: &mut PooledConnection, lineage: u128) -> Result<
 
 /// Returns the lineage under which the audit log and the deliveries of a fleet are written.
 ///
-/// It is the lineage of the fleet until the fleet is reset to an older copy of its disk. After a reset, the fleet
-/// assigns the same numbers to different records, so it needs another lineage.
+/// This is the fleet's own lineage, unless the fleet was reset to an older copy of its disk. After a reset, the fleet
+/// reuses sequence numbers for different records, so those are written under a derived lineage.
 ///
 /// # Errors
 /// Fails if the query fails.

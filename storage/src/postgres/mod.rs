@@ -8,7 +8,7 @@
 //! ```
 //! Agents never wait for Postgres. A server that is unavailable, slow or full results in an [`Error`] after a fixed
 //! time. No error, log line or `Debug` output contains a password. Everything except migrations works through a
-//! pooler that assigns another backend to each transaction (pgbouncer in transaction mode), see
+//! pooler that may assign a different backend to each transaction (pgbouncer in transaction mode); see
 //! [`pool::Transaction`].
 
 pub mod address;
@@ -50,7 +50,7 @@ pub use tls::SslSetting;
 pub enum ServerRole {
     /// The server to which history is written.
     Primary,
-    /// The server from which history is read, if it is another one.
+    /// The server from which history is read, if one is configured in addition to the primary.
     Replica,
 }
 

@@ -1,7 +1,7 @@
 //! Creates and drops the partitions of `agent_status_history`.
 //!
-//! There is one partition for each day (UTC). Partitions are created in advance, and for older events when they are
-//! needed. Partitions that operators created with other bounds are used but never changed.
+//! There is one partition for each day (UTC). Future days get theirs in advance, and past days when an event needs
+//! one. Partitions that operators created with other bounds are used but never changed.
 
 use std::time::SystemTime;
 
@@ -20,8 +20,8 @@ pub const CREATED_MAX: usize = 400;
 /// Key of the advisory lock that a transaction holds while it creates a partition.
 const ADVISORY_LOCK_KEY: i64 = 0x616d_706f_7261_0070;
 
-/// Returns the database server's time and the bounds of all attached partitions. If there is none, the result is one
-/// row without a name. A missing bound means that the partition is open at that end.
+/// Returns the database server's time and the bounds of all attached partitions. Without partitions, the result is one
+/// row with a NULL name. A missing bound means that the partition is open at that end.
 const SELECT_BOUNDS: &str = "\
 SELECT now(), name, bound = 'DEFAULT',
        (regexp_match(bound, 'FROM \\(''([^'']*)''\\)'))[1]::timestamptz AS from_at,
@@ -143,7 +143,7 @@ pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
 /// Any node may call it at any time.
 ///
 /// # Errors
-/// Fails if a partition cannot be created, after creating all others.
+/// Fails if a partition cannot be created. The remaining partitions are still created.
 pub async fn ensure_ahead(connection: &mut PooledConnection, now_ms: u64) -> Result<usize, Error> {
     let first = Day::of(now_ms).before(1);
     ensure(
@@ -182,7 +182,7 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
     if Partitions::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
-    // create the table first and attach it then, so that readers and writers do not have to wait
+    // create the table separately and then attach it, which does not block reads and writes
     let (name, next) = (day.partition(), day.after(1));
     let sql = format!(
         "CREATE TABLE {name} (LIKE agent_status_history INCLUDING DEFAULTS INCLUDING STORAGE); \

@@ -38,8 +38,8 @@ pub enum Purpose {
     Read,
     /// Writes a batch: 30 s per statement.
     Write,
-    /// Creates and drops partitions: 120 s per statement, but only 2 s for a lock, because other queries queue behind
-    /// it.
+    /// Creates and drops partitions: 120 s per statement, but only 2 s to acquire a lock, because other queries
+    /// queue behind a waiting lock request.
     Maintenance,
 }
 
@@ -172,7 +172,7 @@ impl Server {
         })
     }
 
-    /// Returns the time of the observer.
+    /// Returns the current time on the observer's monotonic clock.
     pub(super) fn now(&self) -> Duration {
         self.observer.now()
     }
@@ -237,8 +237,8 @@ struct ConnectionUsage {
     server: Arc<str>,
     target: ServerRole,
     observer: Arc<dyn Observer>,
-    /// Queries that have not ended. If it is not zero when the connection is returned, a caller has cancelled a
-    /// query.
+    /// Number of queries that have not ended. If it is not zero when the connection is dropped, a query was cancelled
+    /// or timed out.
     running_queries: AtomicUsize,
     is_broken: AtomicBool,
 }
@@ -297,7 +297,7 @@ impl PooledConnection {
             .expect("the connection should exist until drop");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
-        // after waiting for the lock of a cursor, its new value must be visible, regardless of the database default
+        // override the default isolation level: a transaction that waited for a cursor's lock must see its new value
         let start = client
             .build_transaction()
             .isolation_level(IsolationLevel::ReadCommitted)
@@ -359,9 +359,9 @@ impl Drop for PooledConnection {
 
 /// A transaction. Dropping it rolls it back.
 ///
-/// It works through a pooler that assigns another backend to each transaction: statements are unnamed, parameter
-/// types are explicit, and only built-in types are used. The library prepares `COPY` under a name, so each
-/// transaction first deallocates all prepared statements.
+/// It works through a pooler that may assign a different backend to each transaction: statements are unnamed,
+/// parameter types are explicit, and only built-in types are used. `tokio_postgres` uses a named statement for `COPY`,
+/// so each transaction first deallocates all prepared statements.
 pub struct Transaction<'a> {
     inner: tokio_postgres::Transaction<'a>,
     usage: &'a ConnectionUsage,

@@ -77,7 +77,7 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
     items.filter_map(Result::transpose).collect()
 }
 
-/// Converts a row to an item, or to `None` if only a newer program knows its kind.
+/// Converts a row to an item, or to `None` if its event kind is unknown because a newer release wrote it.
 fn item(row: &Row) -> Result<Option<Item>, Error> {
     let Some(kind) = EventKind::from_name(get(row, 4)?) else {
         return Ok(None);
@@ -117,7 +117,7 @@ pub async fn document(
 /// # Errors
 /// Fails if the query fails.
 pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u64)>, Error> {
-    // partitions are small and sorted by time, so the first one with a row provides the result
+    // partitions are small and sorted by time, so each subquery stops at the first non-empty one
     let sql = "SELECT (SELECT at FROM agent_status_history ORDER BY at LIMIT 1),
                       (SELECT at FROM agent_status_history ORDER BY at DESC LIMIT 1)";
     let tx = connection.begin(Purpose::Read).await?;

@@ -1,9 +1,9 @@
 //! Selects the server for read queries: the replica while it is up to date, otherwise the primary.
 //!
-//! The lag of a replica is measured by positions in the write-ahead log. A replica that has replayed a position has
-//! all data from before the moment at which the primary was at that position. The measurement depends neither on the
-//! clocks of the servers nor on the time of the last write. An idle primary therefore does not look like lag, and a
-//! broken replication connection does not look up to date.
+//! The lag of a replica is measured by positions in the write-ahead log. If the primary was at some position at time
+//! T and the replica has replayed that position, the replica has everything written before T. The measurement depends
+//! neither on the clocks of the servers nor on the time of the last write. A replica therefore does not appear to lag
+//! while the primary is idle, and does not appear up to date while replication is broken.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a reader waits for a connection to the replica before it uses the primary.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Number of recorded positions of the primary, more than there are checks in [`BEHIND_MAX`].
+/// Number of the primary's positions that are kept. They span more than [`BEHIND_MAX`] at one position per check.
 const POSITIONS_MAX: usize = 8;
 
 /// Selects the position of a server in the write-ahead log, and whether it is a replica.
@@ -43,7 +43,7 @@ pub enum ReplicaState {
     Fresh,
     /// The replica lags by more than [`BEHIND_MAX`].
     Behind,
-    /// The replica responds but the primary does not. It serves read queries with the data that it has.
+    /// The replica responds but the primary does not. The replica serves read queries, possibly with stale data.
     Alone,
     /// The replica does not respond.
     Unreachable,
@@ -191,7 +191,7 @@ pub struct ReadConnection {
     pub is_fresh: bool,
 }
 
-/// Returns a connection to the replica, unless it takes so long that the primary should be used instead.
+/// Returns a connection to the replica, or `None` if connecting fails or takes longer than [`REPLICA_TIMEOUT`].
 async fn connect_with_timeout(replica: &Server) -> Option<PooledConnection> {
     let connection = tokio::time::timeout(REPLICA_TIMEOUT, replica.connection()).await;
     connection.ok()?.ok()
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(
             state_at(3, 110, 100),
             ReplicaState::Fresh,
-            "it has everything from second 0"
+            "the replica has replayed the position observed at second 0"
         );
         assert_eq!(state_at(6, 120, 100), ReplicaState::Fresh);
         assert_eq!(state_at(9, 130, 109), ReplicaState::Fresh);

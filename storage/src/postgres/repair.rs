@@ -48,8 +48,8 @@ impl<'a> BatchBodies<'a> {
         self.body(at, self.events[at].event.at_ms)
     }
 
-    /// Escapes one more body, or all of them. Returns the error if it is not about data or if all bodies are escaped
-    /// already.
+    /// Escapes one more body, or all of them. Returns `error` if it was not caused by invalid data, or if all bodies
+    /// are already escaped.
     pub(super) async fn repair(
         &mut self,
         connection: &mut PooledConnection,

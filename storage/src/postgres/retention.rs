@@ -14,11 +14,12 @@ use super::{Error, PooledConnection, Purpose, Transaction};
 /// Maximum number of partitions that one call drops.
 const PARTITIONS_MAX: usize = 8;
 
-/// Maximum number of rows of one table that one call deletes. Locks and log writes then take a few milliseconds.
+/// Maximum number of rows of one table that one call deletes. This keeps each transaction to a few milliseconds.
 const ROWS_MAX: u64 = 5_000;
 
-/// Additional days after which the cursor of an inactive stream is deleted. A node that returns after a longer
-/// absence with events that were exported but not trimmed would export them again.
+/// Days beyond the history retention for which the cursor of an inactive stream is kept.
+///
+/// A node that returns after its cursor was deleted exports the events that remain in its spool a second time.
 const CURSOR_EXTRA_DAYS: u64 = 400;
 
 /// The retention times.
@@ -53,7 +54,7 @@ pub struct DeletedCounts {
     pub more: bool,
 }
 
-/// Deletes documents whose newest event is deleted and that are no agent's current configuration.
+/// Deletes documents that were last referenced by an expired event, unless they are an agent's current configuration.
 const DELETE_DOCUMENTS: &str = "\
 DELETE FROM history_documents WHERE hash IN (
     SELECT hash FROM history_documents AS d
@@ -75,7 +76,7 @@ const DELETE_DELIVERIES: &str = "\
 DELETE FROM dispatch_envelopes WHERE ctid = ANY (ARRAY (
     SELECT ctid FROM dispatch_envelopes WHERE finished_at < $1 ORDER BY finished_at LIMIT $2))";
 
-/// Deletes the cursors of inactive streams. The clock of the server wrote `updated_at`.
+/// Deletes the cursors of inactive streams. `updated_at` comes from the database server's clock.
 const DELETE_CURSORS: &str = "\
 DELETE FROM history_cursor WHERE stream IN (
     SELECT stream FROM history_cursor
@@ -95,7 +96,7 @@ pub async fn sweep(
     let tx = begin_fenced(connection, lease_fence).await?;
     let spans = Partitions::read(&tx).await?;
     tx.commit().await?;
-    // deleted data cannot be restored, so the earlier of the two clocks counts
+    // deleted data cannot be restored, so use the earlier of the node's and the database server's time
     let now_ms = periods.now_ms.min(spans.now_ms);
     let mut counts = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(periods.history_days);
@@ -168,7 +169,7 @@ async fn drop_partitions(
             Err(error) => return Err(error),
         }
     }
-    // if all of them are in use, retrying at once would block readers and writers
+    // if every partition was busy, do not ask for an immediate retry: its lock waits would block other queries
     counts.more |= counts.partitions > 0 && expired_days.next().is_some();
     Ok(())
 }

@@ -22,8 +22,8 @@ pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, at: usize) -> Result<T, Erro
         .map_err(|source| Error::TypeMismatch { name, source })
 }
 
-/// The rows of a table as arrays, one for each column. They own their data, because borrowed data would give the
-/// writing future lifetimes that prevent it from being spawned.
+/// The rows of a table as arrays, one for each column. The arrays own their data, because with borrowed data the
+/// future that writes them could not be spawned.
 pub(super) trait Columns: Sized + Send + Sync {
     /// The value from which a row is built.
     type Row: Sync;
@@ -89,7 +89,7 @@ pub struct CursorMove {
     pub upto: u64,
 }
 
-/// Writes rows and moves the cursor. Rows that the server rejects are escaped one by one.
+/// Writes rows and moves the cursor. If the server rejects the batch, retries row by row and escapes rejected rows.
 pub(super) async fn put<C: Columns>(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,

@@ -19,13 +19,13 @@ const ADVISORY_LOCK_KEY: i64 = 0x616d_706f_7261_0001;
 /// How long a migration waits for another one to finish.
 const MIGRATION_LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a migration waits for table locks, because other queries queue behind it.
+/// How long a migration waits for table locks, kept short because other queries queue behind the waiting request.
 const TABLE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time limit for all migrations. Creating an index over years of history takes minutes.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Time limit for everything else.
+/// Time limit for connecting, and for each statement other than the migrations themselves.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Selects the schema version of the database.
@@ -101,7 +101,7 @@ impl Postgres {
         let known = known_version();
         reject_newer(from, known)?;
         session.run().await?;
-        // closing the session releases the lock as well, but later
+        // unlock explicitly, because closing the session would release the lock only after a delay
         session.unlock().await?;
         Ok(Migrated { from, to: known })
     }
@@ -126,9 +126,9 @@ struct MigrationSession<'a> {
 }
 
 impl<'a> MigrationSession<'a> {
-    /// Connects, and checks that no pooler assigns another backend to each transaction.
+    /// Connects, and checks that the connection does not go through a pooler in transaction mode.
     ///
-    /// Querying the backend twice proves nothing, because an idle pooler assigns the same backend again. The check
+    /// Querying the backend PID twice proves nothing, because an idle pooler assigns the same backend again. The check
     /// therefore starts a transaction on a second connection. Behind a pooler, either that connection gets the first
     /// connection's backend, or the first connection's backend changes.
     async fn open(connector: &'a Connector) -> Result<Self, Error> {
@@ -180,7 +180,7 @@ impl<'a> MigrationSession<'a> {
         if !pool::value::<bool>(&holds_lock, "lock")?
             || self.query_backend_pid().await? != self.backend
         {
-            // another backend took the lock: release it
+            // a pooler switched backends after the lock was taken: try to release it
             self.unlock().await?;
             return Err(self.pooled_error());
         }

@@ -18,8 +18,8 @@ pub struct PostgresSink {
 }
 
 impl PostgresSink {
-    /// Creates a sink for the cluster with the number `lineage`. Days within the last `kept_days` get partitions of
-    /// their own.
+    /// Creates a sink. `lineage` is the number that identifies this cluster in the database. Partitions are created as
+    /// needed for events of the last `kept_days` days.
     pub fn new(servers: Arc<Postgres>, kept_days: u32, lineage: u64) -> Self {
         Self {
             servers,

@@ -19,8 +19,8 @@ use super::days;
 /// Deepest nesting of objects and arrays. Common JSON parsers accept this depth.
 const DEPTH_MAX: usize = 100;
 
-/// Maximum length of a number, and its largest exponent. Within both limits, a number stays below the range limit of
-/// doubles at 1e308.
+/// Maximum length of a number, and its largest exponent. A number within both limits is below 1e308, so it fits
+/// into an `f64`.
 const NUMBER_CHARS_MAX: usize = 100;
 const EXPONENT_MAX: usize = 200;
 
@@ -178,7 +178,7 @@ fn parse_unicode_escape(bytes: &[u8], at: usize) -> Option<u16> {
     u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// Returns the position after a number, or `None` if JSONB would expand it.
+/// Returns the position after a number, or `None` if it exceeds [`NUMBER_CHARS_MAX`] or [`EXPONENT_MAX`].
 fn number_end(bytes: &[u8], at: usize) -> Option<usize> {
     let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E');
     let length = bytes[at..].iter().take_while(|byte| is_part(byte)).count();

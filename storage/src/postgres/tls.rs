@@ -177,7 +177,8 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 }
 
-/// Verifies the certificate chain but ignores the host name. This relies on the name being checked last.
+/// Verifies the certificate chain but ignores the host name. The inner verifier must check the name last, so that a
+/// name mismatch implies a valid chain.
 #[derive(Debug)]
 struct IgnoreHostName(Arc<dyn ServerCertVerifier>);
 

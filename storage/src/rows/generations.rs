@@ -6,7 +6,7 @@ use super::keys::generation_key;
 use super::{ROWS, SEGMENT_ROWS_MAX};
 use crate::kv::{Kv, Op};
 
-/// Removes the rows of all other generations. A crash can leave them behind when a snapshot is installed.
+/// Removes the rows of all other generations. A crash during a snapshot installation can leave them behind.
 pub(super) fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Result<()> {
     remove_range(kv, &generation_key(0), &generation_key(generation))?;
     match generation.checked_add(1) {

@@ -16,8 +16,8 @@ pub(super) fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
     out
 }
 
-/// Returns the key ranges of rows that are loaded into memory. They leave out the other kinds, which may be large.
-pub(super) fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
+/// Returns the key ranges of rows that are loaded into memory. The ranges skip disk-only rows, which may be large.
+pub(super) fn in_memory_ranges(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
     let kind = |kind: u8| [generation, &[kind]].concat();
     let mut ranges = Vec::new();
     let mut first = generation.to_vec();

@@ -87,7 +87,7 @@ impl Fixture {
     }
 }
 
-/// Each of the 30 configurations has a row of about 500 KiB. Together they need more changes than one batch allows.
+/// Each of the 30 configurations has a row of about 500 KiB. Together they need more operations than one batch allows.
 #[test]
 fn many_large_rows_are_written_in_several_batches() {
     let kv = CrashKv::default();

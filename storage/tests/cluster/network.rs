@@ -187,7 +187,7 @@ impl Cluster {
     }
 }
 
-/// The effects that a node receives, and its clocks.
+/// A node's simulated clocks, and an effect sink that counts installed snapshots.
 #[derive(Debug)]
 struct NodeHooks {
     started_at: tokio::time::Instant,

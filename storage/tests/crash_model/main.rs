@@ -111,14 +111,14 @@ async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node 
     let rows =
         Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("the row store should start");
     let mut log = Log::new(kv, flusher);
-    let state = log.get_log_state().await.expect("the log opens");
+    let state = log.get_log_state().await.expect("the log should open");
     let purged = state.last_purged_log_id.map_or(0, |id| id.index);
     let last = state.last_log_id.map_or(0, |id| id.index);
-    let loaded = rows.load().expect("the rows open");
+    let loaded = rows.load().expect("the rows should load");
     let applied = loaded.state.index();
     let fleet = Fleet::load(loaded.rows.into_iter()).expect("the rows should form a valid fleet");
     let expected = model.fleets.get(&applied).cloned().unwrap_or_default();
-    assert_eq!(fleet, expected, "the rows match the fleet at {applied}");
+    assert_eq!(fleet, expected, "rows and fleet differ at index {applied}");
     assert!(
         purged <= applied,
         "the log is purged to {purged}, but rows end at {applied}"

@@ -72,7 +72,7 @@ fn check_backup(name: &str, feature_level: u16) {
     bytes.extend(writer.end().expect("encoding should succeed"));
     check_bytes(FILE, name, &bytes);
 
-    let golden = hex::decode(&lines(FILE)[name]).expect("hex");
+    let golden = hex::decode(&lines(FILE)[name]).expect("the sample should be hex");
     let mut reader = Reader::open(golden.as_slice()).expect("an old backup can be read");
     assert_eq!(*reader.header(), header);
     assert_eq!(reader.rows().expect("readable"), Some(rows));

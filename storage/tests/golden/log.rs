@@ -122,7 +122,7 @@ fn the_log_format_is_unchanged() {
     for (envelope_kind, name, key) in samples {
         let bytes = parts::get(&*kv, &key)
             .expect("the read should succeed")
-            .expect("the write should succeed");
+            .expect("the sample should be stored");
         let name = format!("{}.{name}", kind(envelope_kind));
         check_bytes(FILE, &name, &bytes);
         names.push(name);
@@ -172,16 +172,16 @@ fn an_old_store_can_be_opened() {
                 .expect("the read should succeed"),
             entries()
         );
-        let vote = log.read_vote().await.expect("read");
+        let vote = log.read_vote().await.expect("the read should succeed");
         assert_eq!(vote, Some(VoteOf::<TypeConfig>::new(3, 1)));
-        let committed = log.read_committed().await.expect("read");
+        let committed = log.read_committed().await.expect("the read should succeed");
         assert_eq!(committed, Some(log_id(301)));
         let mut machine =
             StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
         let (last, membership) = machine.applied_state().await.expect("state is readable");
         assert_eq!(last, Some(log_id(302)));
         assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [1, 2]);
-        let loaded = rows.load().expect("read");
+        let loaded = rows.load().expect("the rows should load");
         assert_eq!(loaded.rows.len(), 1);
     }));
 }

@@ -93,7 +93,7 @@ fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
     for name in lines(file).keys() {
         assert!(
             samples.contains(name),
-            "the sample of line {name} of {file} was removed"
+            "{file} has a line {name}, but no sample has that name"
         );
     }
 }

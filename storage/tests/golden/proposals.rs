@@ -18,7 +18,7 @@ use super::{check_coverage, check_round_trip};
 
 const FILE: &str = "proposals.txt";
 
-/// The names of all kinds. The `match` in [`kind`] does not compile without the name of a new kind.
+/// The names of all kinds. A new kind fails to compile in [`kind`]; add its name both there and here.
 const KINDS: &[&str] = &[
     "found",
     "register_node",
@@ -158,7 +158,7 @@ pub(crate) fn hash(n: u8) -> ConfigHash {
 pub(crate) fn selector() -> Selector {
     let text = "name=a, agent_type!=b && agent_version =~ 1.*, \
                 (zone in (x,y) || !reported.k || server.t notin (z)), !(c=d), *";
-    Selector::parse(text).expect("a selector")
+    Selector::parse(text).expect("the selector should parse")
 }
 
 pub(crate) fn description() -> Arc<Description> {
@@ -484,7 +484,9 @@ fn the_format_of_proposals_is_unchanged() {
         let entry = entry(proposal);
         check_round_trip(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
-        let encoded = encode(EnvelopeKind::LogEntry, &entry).expect("small").len();
+        let encoded = encode(EnvelopeKind::LogEntry, &entry)
+            .expect("it should encode")
+            .len();
         assert!(
             encoded <= entry_bytes(&entry) + 13,
             "the counted size of {kind} is too small"

@@ -433,7 +433,10 @@ fn the_format_of_rows_is_unchanged() {
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
         // `record_bytes` does not count the 13 bytes of the envelope
-        let encoded = encode(EnvelopeKind::Row, &agent).expect("small").len() - 13;
+        let encoded = encode(EnvelopeKind::Row, &agent)
+            .expect("it should encode")
+            .len()
+            - 13;
         assert!(encoded <= record_bytes(&agent), "{encoded}");
     }
 }

@@ -54,7 +54,7 @@ async fn resend_events(connection: &mut PooledConnection, stream: u128) {
         let written = write_events(connection, &batch, 30, LINEAGE).await;
         assert_eq!(written.expect("the write should succeed"), cursor);
     }
-    // events 153 to 155 were skipped as dropped; write three events to another stream, so that the total is 160
+    // events 153 to 155 were skipped as dropped; write three to another stream to bring the total to 160
     let other_stream = super::fixtures::source(stream + 100);
     assert_eq!(
         write(connection, other_stream, &events(1..=3))
@@ -150,7 +150,11 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     tokio::join!(proxy, writing);
     assert!(lost_result.expect("the write should have run").is_err());
     let key = events_key(source(1).id);
-    assert_eq!(store.cursor(&key).await, 50, "it was committed");
+    assert_eq!(
+        store.cursor(&key).await,
+        50,
+        "the batch should be committed"
+    );
     let mut connection = store.connection().await;
     assert_eq!(
         write(&mut connection, source(1), &batch)

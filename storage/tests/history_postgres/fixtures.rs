@@ -22,7 +22,7 @@ pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence {
     fence: 7,
 };
 
-/// The number that identifies the cluster in the database. A cluster that uses the database later gets a higher one.
+/// The number that identifies the cluster in the database. Each later cluster gets a higher number.
 pub(crate) const LINEAGE: u64 = 1;
 
 /// An observer that ignores all queries.
@@ -118,7 +118,7 @@ pub(crate) fn now_ms() -> u64 {
         .expect("the time fits into u64")
 }
 
-/// Returns the event stream with this ID. A stream holds the events that one process of a node records.
+/// Returns the event stream with this ID. A stream holds the events that a node records between two starts.
 pub(crate) fn source(stream: u128) -> Stream {
     Stream {
         id: StreamId(stream),

@@ -16,7 +16,7 @@ use proptest::test_runner::{Config, TestRunner};
 use crate::fixtures::{LINEAGE, Store, agent, batch, event, now_ms, pool, source, write};
 use crate::postgres::{Server, Version};
 
-/// Returns a strategy for events over some days, many of them at the same time.
+/// Returns a strategy for events spread over four days, many with identical timestamps.
 fn past(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
     let at = (0..4_u64, 0..6_u64).prop_map(move |(day, ms)| base_ms - day * DAY_MS - ms);
     prop::collection::vec((0..3_u128, 0..7_usize, at), 120..160)
@@ -33,7 +33,7 @@ fn spooled(past: &[(u128, usize, u64)]) -> Vec<SpooledEvent> {
     events.collect()
 }
 
-/// Returns all matching items of an agent in the order of pages.
+/// Returns all matching items of an agent in page order, newest first.
 fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
     let mut items = Vec::new();
     for (number, stream) in (1..).zip(streams) {
@@ -117,7 +117,7 @@ async fn pages_equal_a_scan_of_all_events() {
         let mut connection = store.connection().await;
         partitions::ensure_ahead(&mut connection, base_ms)
             .await
-            .expect("created");
+            .expect("the partitions should be created");
         for (number, stream) in (1..).zip(&streams) {
             write(&mut connection, source(number), stream)
                 .await

@@ -119,7 +119,7 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
 }
 
 #[tokio::test]
-async fn a_table_without_partitions_gets_one_for_today() {
+async fn a_table_without_partitions_gets_a_partition_for_today() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let old = [event(1, 5, "{}")];
@@ -164,7 +164,7 @@ async fn operator_defined_partitions_are_used_and_never_changed() {
     store.sql(&format!(
         "CREATE TABLE mine PARTITION OF agent_status_history FOR VALUES FROM ('{from} 12:00+00') TO ('{to} 06:00+00')"
     ));
-    // partitions for the days at its edges are not created, because they would overlap
+    // no daily partitions are created for the days that `mine` covers in part, because they would overlap it
     assert_eq!(
         ensure_ahead(&mut connection, today.start_ms())
             .await

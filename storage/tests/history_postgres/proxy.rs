@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-/// Runs until the response to a commit was dropped. Serves one connection at a time.
+/// Forwards connections until it has dropped the response to a commit. Serves one connection at a time.
 pub(crate) async fn drop_commit_response(listener: UnixListener, server: PathBuf) {
     loop {
         let (client, _) = listener.accept().await.expect("a client should connect");

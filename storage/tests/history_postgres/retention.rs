@@ -29,7 +29,7 @@ const COUNT_PARTITIONS: &str =
     "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
 
 #[tokio::test]
-async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
+async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;

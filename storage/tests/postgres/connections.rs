@@ -1,4 +1,4 @@
-//! Tests connections to servers that are available, stopped, busy or frozen, and that no error contains a password.
+//! Tests connections to available, stopped, busy and frozen servers. Also checks that no error contains a password.
 
 use std::sync::Arc;
 use std::time::Duration;

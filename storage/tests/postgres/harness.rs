@@ -30,7 +30,7 @@ fn a_replica_keeps_replicating_after_its_primary_restarts() {
         }
         std::thread::park_timeout(std::time::Duration::from_millis(10));
     }
-    panic!("the replica does not follow:\n{}", replica.log());
+    panic!("the table was not replicated:\n{}", replica.log());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests with a pooler in transaction mode that does not support prepared statements.
+//! Tests the client behind a transaction-mode pooler, which does not support prepared statements.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
         server.sql(&database.name, "CREATE TABLE t (n bigint, s text)");
         let pooler = server.pooler("transaction", 2);
         let url = pooler.url(&database.name);
-        // other clients can leave prepared statements on a shared backend, with the same names as this client would use
+        // other clients can leave prepared statements on a shared backend, under names that this client would also use
         std::thread::scope(|scope| {
             let held = server.hold(&database.name, &format!("SELECT {LOCK}(7)"));
             scope.spawn(|| leave_prepared_statements(&url));

@@ -1,4 +1,4 @@
-//! Tests whether read queries go to the primary or to a real replica that is up to date, paused, stopped or restarted.
+//! Tests which server receives read queries while a real replica is up to date, paused, stopped or restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -122,7 +122,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     settings.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&settings).unwrap();
     check_until(&postgres, ReplicaState::Fresh).await;
-    // a read before the next check must not wait long; one fast read in three is enough, because the machine may stall
+    // a read must not hang until the next check detects the freeze; try three times, because the machine may stall
     let mut was_fast = false;
     for _ in 0..3 {
         replica.freeze();
@@ -135,7 +135,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
         replica.thaw();
         check_until(&postgres, ReplicaState::Fresh).await;
     }
-    assert!(was_fast, "three readers had to wait");
+    assert!(was_fast, "all three reads timed out");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
     assert_eq!(read_target(&postgres).await, ServerRole::Primary);
     replica.thaw();

@@ -6,7 +6,7 @@ use ampora_storage::postgres::{Error, Purpose};
 use crate::observer::open;
 use crate::postgres::{Server, Version};
 
-/// Counts the advisory locks of this database, because other databases have their own.
+/// Counts the advisory locks of the current database only, because other tests share the server.
 const LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \
      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 const HISTORY: &str = "SELECT count(*), count(DISTINCT version) FROM ampora_schema_history";

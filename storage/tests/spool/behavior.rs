@@ -47,7 +47,7 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
     assert_eq!(
         stored_seqs(&spool, StreamId(1)),
         [1],
-        "only what was flushed"
+        "only flushed events can be read"
     );
     kv.crash(0);
     assert!(open(&kv, 1).is_err(), "a stream ID can only be used once");
@@ -146,7 +146,7 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
         spool.document(document.hash).expect("read"),
         Some(document.clone())
     );
-    spool.trim(StreamId(1), 4).expect("removed");
+    spool.trim(StreamId(1), 4).expect("trimming should succeed");
     assert_eq!(spool.document(document.hash).expect("read"), None);
     assert_eq!(spool.events(), 1);
 }
@@ -236,7 +236,7 @@ fn a_batch_of_the_store_is_never_too_large() {
 }
 
 #[test]
-fn a_page_is_limited_in_bytes_and_has_a_continuation() {
+fn a_page_is_limited_in_bytes_and_points_to_the_next_page() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1).expect("opening should succeed");
     let events: Vec<Event> = (0..100).map(|n| event(n, EVENT_BYTES_MAX)).collect();
@@ -298,7 +298,7 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
             .shrink_to(cap / 2, ShrinkPolicy::Oldest)
             .expect("shrinking should succeed");
         assert_eq!(shrunk.collapsed, 0);
-        assert!(shrunk.dropped <= 10, "a bounded step");
+        assert!(shrunk.dropped <= 10, "a step drops at most 10 events");
         dropped += shrunk.dropped;
         steps += 1;
         if !shrunk.more {
@@ -316,7 +316,7 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     assert_eq!(
         remaining.len() as u64,
         80 - dropped,
-        "twenty events are in the sink"
+        "the 20 exported events are removed but not counted as dropped"
     );
 }
 
@@ -352,7 +352,7 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
     assert_eq!(
         stored_seqs(&spool, StreamId(2)),
         [1],
-        "an equal event that was added later wins"
+        "of two events with the same fence and time, the last one appended is kept"
     );
     let kv: &dyn Kv = &kv;
     assert_eq!(

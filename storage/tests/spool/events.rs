@@ -1,5 +1,5 @@
-//! Generates random events and documents. They vary in agent, kind, fence and time, and their bodies are smaller or
-//! larger than the maximum size of one stored value.
+//! Generates random events and documents. Events vary in agent, kind, fence and time. Some bodies exceed the maximum
+//! size of one stored value.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Tests the invariant `history_exactly_once`: every flushed event either reaches the sink exactly once, or is counted
 //! as removed when the spool shrinks to its size limit.
 //!
-//! Events that were not flushed are never exported, and the latest state matches the events.
+//! Also checks that unflushed events are never exported, and that the sink's latest state matches its events.
 //!
 //! The tests detected each of these bugs when it was introduced deliberately:
 //! - advancing a cursor before the write
@@ -11,7 +11,7 @@
 //! - a flush that does nothing
 //! - splitting a batch
 //! - removing a document while a second event still refers to it, or never removing it
-//! - a latest state ahead of the events, or ordered by number instead of fence
+//! - writing the latest state before its events, or choosing the latest event by sequence number instead of fence
 //! - shrinking that is not durable, or that removes events on their way to the sink
 
 use ampora_storage::history::event::Event;

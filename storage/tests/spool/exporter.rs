@@ -64,7 +64,7 @@ fn exported_seqs(sink: &ModelSink) -> Vec<u64> {
 }
 
 #[test]
-fn cursors_are_read_once_and_again_after_an_error() {
+fn cursors_are_cached_until_an_error_occurs() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 9));
@@ -139,7 +139,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
 }
 
 #[test]
-fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
+fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
     let kv = CrashKv::default();
     let spool = open(&kv, 1);
     let sink = ModelSink::default();
@@ -215,7 +215,7 @@ fn a_restored_sink_receives_the_remaining_events_again() {
     }
     let lost = export_all(&mut exporter, &spool, &sink);
     assert_eq!(exported_seqs(&sink), [1, 2, 3, 4, 5, 6]);
-    assert_eq!(lost, 0, "the spool had all of them");
+    assert_eq!(lost, 0, "the spool still had every event");
 }
 
 #[test]

@@ -127,18 +127,22 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                 }
             }
             Step::Expire(before) => {
-                while spool.expire(before).expect("removed").more {}
+                while spool.expire(before).expect("removal should succeed").more {}
                 model.retain(|position, _| position.at_ms >= before);
             }
             Step::Trim(upto) => {
-                let stream = spool.streams(1).expect("read")[0].id;
+                let stream = spool.streams(1).expect("the streams should be listed")[0].id;
                 let is_current = stream == spool.current().id;
                 let upto = if is_current {
                     upto.min(spool.flushed())
                 } else {
                     upto
                 };
-                while spool.trim(stream, upto).expect("removed").more {}
+                while spool
+                    .trim(stream, upto)
+                    .expect("removal should succeed")
+                    .more
+                {}
                 model.retain(|position, _| position.stream != stream || position.seq > upto);
             }
         }
@@ -152,7 +156,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     assert_eq!(spool.events(), model.len() as u64);
     let oldest = model.keys().next().map(|position| position.at_ms);
     assert_eq!(spool.oldest_at_ms().expect("read"), oldest);
-    while spool.expire(u64::MAX).expect("removed").more {}
+    while spool.expire(u64::MAX).expect("removal should succeed").more {}
     assert_eq!((spool.events(), spool.bytes()), (0, 0));
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct ModelSink {
     pub(crate) tables: Mutex<Tables>,
 }
 
-/// Stores `event` as the latest of its agent and kind, unless the stored event has a higher fence and time.
+/// Stores `event` as the latest of its agent and kind, unless the stored event has a higher `(fence, at_ms)`.
 pub(crate) fn keep_newer(latest: &mut Latest, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let stored = latest.get(&key);
@@ -126,7 +126,7 @@ impl Tables {
         );
         assert!(
             batch.upto <= cursors.events,
-            "the latest state is not ahead of the events"
+            "the latest state must not be ahead of the events"
         );
         if cursors.latest < batch.from {
             return cursors.latest;

@@ -34,7 +34,7 @@ pub(crate) struct World {
     reported_removed: BTreeSet<EventKey>,
     /// Events that were missing on a restored copy of the disk.
     lost_by_restore: BTreeSet<EventKey>,
-    /// The expected latest state, based on the events that could be merged.
+    /// The sink's expected latest state, computed from the spooled events that its `latest` cursor has passed.
     latest: Latest,
     /// Whether an older copy of the disk was restored. Such a copy may contain events that were already counted as
     /// removed, and has no record of later exports.
@@ -102,7 +102,7 @@ impl World {
         self.flushed.get(&stream).copied().unwrap_or(0)
     }
 
-    /// Opens the disk in a new process.
+    /// Simulates a restart: opens the spool on the same disk with a new stream.
     pub(crate) fn reopen(&mut self) {
         self.last_stream += 1;
         self.spool = open(&self.disk, self.last_stream, self.limits);
@@ -269,7 +269,7 @@ impl World {
             assert_eq!(
                 counted,
                 lost.len() as u64,
-                "exactly the events that no sink has are counted"
+                "a removed event is counted if and only if it was not exported"
             );
         }
         let last = self.removed_latest_events(&removed, &after);
@@ -277,7 +277,7 @@ impl World {
         if shrunk.dropped == 0 && !self.is_restored {
             assert!(
                 last.is_subset(&exported),
-                "{last:?} were the last events of their kind"
+                "{last:?} were the latest of their agent and kind, but were removed unexported"
             );
         }
         if !shrunk.more {
@@ -368,7 +368,7 @@ impl World {
             .expect("the scan should succeed");
         let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
         let stream_keys = left.iter().filter(|letter| !b"nx".contains(letter));
-        assert!(stream_keys.eq(b"is") && left.len() <= 4, "{left:?} is left");
+        assert!(stream_keys.eq(b"is") && left.len() <= 4, "keys: {left:?}");
         if self.is_complete {
             let mut expected = Latest::new();
             for (event_key, event) in &self.appended {

@@ -151,7 +151,7 @@ fn c_006_both_at_once() {
         let get_response = http::once(server.opamp, "GET", Server::PATH, &headers, b"");
         assert_eq!(
             get_response.status, 405,
-            "requests without an upgrade must use POST"
+            "the content type selects plain HTTP, which requires POST"
         );
     }
 }
@@ -166,7 +166,7 @@ fn c_007_protocols_inside_tls() {
         assert_eq!(
             secure.open(offered).as_deref(),
             negotiated,
-            "a socket opens"
+            "the protocol negotiated for a WebSocket"
         );
     }
     let response = secure.poll_by_h2(&messages::bare(messages::uid(), 0).encode_to_vec());

@@ -68,7 +68,7 @@ fn c_022_full_duplex() {
         hash
     );
 
-    // a large push must not disturb a message that is half received
+    // a large push must not disturb a message that the server has only partly received
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let message = ws::with_header(&agent.message().encode_to_vec());
     let (head, tail) = message.split_at(8);
@@ -183,7 +183,7 @@ fn c_027_no_rsv1() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     server.assign(&agent.label, &[("", "text/plain", &vec![b' '; 100_000])]);
-    // the content compresses well, and every frame is checked for RSV bits
+    // the offer would compress well; the `invariants` module checks that its frames have no RSV bits set
     agent.offer();
     let body = agent.message().encode_to_vec();
     agent.ws().try_send(0xC0 | BINARY, &body);

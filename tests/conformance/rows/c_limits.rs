@@ -115,7 +115,7 @@ fn c_031_inbound_limit() {
     // a frame that only announces a length of 64 GiB
     ws.http.send(&frame_header);
     assert_eq!(ws.end(), End::Close(1009));
-    // 40 kB that expand to 640 MiB: the client offers compression and uses it even if the server declines
+    // about 48 kB that expand to 48 MiB: the client offers compression and uses it even if the server declines
     let offer = [("Sec-WebSocket-Extensions", "permessage-deflate")];
     let mut ws = Ws::try_open(server.opamp, Server::PATH, &offer)
         .unwrap_or_else(|status| panic!("{status}"));
@@ -179,7 +179,7 @@ fn c_034_outbound_limit() {
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
-    // an offer that is too large does not prevent the reply that would contain it
+    // if the offer would make a reply too large, the reply is sent without it
     let mut second = Agent::with_uid(
         &server,
         Via::WebSocket,

@@ -185,7 +185,7 @@ fn c_042_response_compression() {
     );
     assert!(
         !is_response_compressed(&server, &["gzip;q=0"]),
-        "gzip is refused"
+        "the client refuses gzip with q=0"
     );
     assert!(!is_response_compressed(&server, &["identity"]));
 }

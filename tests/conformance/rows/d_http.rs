@@ -197,7 +197,7 @@ fn c_047_only_newest_request_is_sent() {
     server.assign_yaml(&agent.label, "change: 2\n");
     let last = server.assign_yaml(&agent.label, "change: 3\n");
     agent.wait_for_desired(&last);
-    // The session is updated shortly after the REST API shows the assignment. A new report updates it immediately.
+    // The session learns of an assignment slightly later than the REST API. A new report makes it catch up at once.
     agent.hello();
     assert_eq!(agent.offer().config_hash, last);
     let later = agent.send_heartbeats(5);
@@ -325,7 +325,7 @@ fn c_052_prompt_answers() {
         })
         .collect();
     latencies.sort();
-    // one response may be delayed because the machine pauses, and some more because it is busy
+    // percentiles tolerate one long stall of the machine and some responses that are slow under load
     assert!(latencies[50].as_millis() < 500, "{:?}", latencies[50]);
     assert!(latencies[98].as_secs() < 3, "{:?}", latencies[98]);
 }
@@ -342,7 +342,7 @@ fn c_053_expect_continue_and_chunked_body() {
         ("Content-Length", length.as_str()),
     ];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
-    assert_eq!(http.try_head().expect("the permission to continue").0, 100);
+    assert_eq!(http.try_head().expect("a `100 Continue` response").0, 100);
     http.send(&body);
     assert_eq!(read(&http.response()).flags, 0);
 

@@ -103,7 +103,7 @@ fn c_056_gzip_bomb() {
         None,
         "other agents are served"
     );
-    // a body of exactly the limit after decompression is accepted
+    // a body whose decompressed size equals the limit is accepted
     let uid = messages::uid();
     let body = gzip(&message_of_size(uid, 0, 10 * 1024 * 1024));
     let reply = read(&post(&server, &[("Content-Encoding", "gzip")], &body));
@@ -139,7 +139,7 @@ fn c_058_endless_body() {
         bytes += 0x1000;
         assert!(
             bytes < 256 * 1024 * 1024,
-            "the server never stops reading the body"
+            "the server should have stopped reading the body"
         );
     }
     let growth = server.peak_memory().saturating_sub(initial_peak);

@@ -69,12 +69,14 @@ fn log_index(server: &Server) -> f64 {
     server.metric("ampora_raft_last_log_index")
 }
 
-/// Waits until the log has not growth for 6 s, which is longer than the server delays reports. Returns its last index.
+/// Waits until the log has not grown for 6 s and returns its last index.
+///
+/// The server delays writing a report for less than that time.
 fn wait_for_idle_log(server: &Server) -> f64 {
     let began = Stopwatch::now();
     let (mut last, mut since) = (log_index(server), Stopwatch::now());
     while since.elapsed().as_secs() < 6 {
-        // on a slow machine, reports may arrive after some of the pauses
+        // on a slow machine, late reports may restart the 6 s wait several times
         assert!(began.elapsed() < 3 * WAIT_TIMEOUT, "the log is never idle");
         pause();
         let now = log_index(server);
@@ -157,7 +159,7 @@ fn agents_beyond_the_limit_write_nothing() {
         for agent in &mut others {
             assert!(
                 messages::error(&agent.send_heartbeat()).is_some(),
-                "the limit is reached"
+                "agents beyond `agents.max` are rejected"
             );
         }
     }

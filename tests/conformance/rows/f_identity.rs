@@ -274,7 +274,7 @@ fn c_069_sequence_numbers_after_uid_change() {
                 .count();
             assert!(
                 asked <= 1,
-                "{via:?}, keeps its sequence: {keeps_sequence}: asked {asked} times"
+                "{via:?}, keeps_sequence={keeps_sequence}: {asked} requests for the full state"
             );
             assert!(replies.iter().all(|reply| reply.error_response.is_none()));
         }

@@ -1,4 +1,4 @@
-//! Clients that consume resources without sending a complete message.
+//! Clients that tie up resources by never completing a request or never reading the response.
 //!
 //! The server must close and count such connections, keep its memory use bounded, and continue to serve other agents.
 
@@ -37,7 +37,7 @@ pub(crate) const FLOOD_TESTS: &[(&str, fn())] = &[
     ),
 ];
 
-/// Returns how many connections of a listener the server has closed for a reason.
+/// Returns how many connections of a listener the server has closed for the given reason.
 fn closed_connections(server: &Server, listener: &str, reason: &str) -> f64 {
     server.metric(&format!(
         "ampora_connections_cut_total{{listener=\"{listener}\",reason=\"{reason}\"}}"

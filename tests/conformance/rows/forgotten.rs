@@ -62,7 +62,7 @@ fn restarts_with_a_new_uid_leave_one_agent() {
     assert!(index < 1_000.0, "{index} entries for a hundred agents");
 }
 
-/// An agent that is silent for too long is disconnected, and can be removed although its connection is open.
+/// An agent that is silent for too long is disconnected, and can be forgotten although its socket is still open.
 fn forgetting_a_silent_agent_closes_its_socket() {
     let server = Server::start(&[
         "opamp.heartbeat_window_seconds=1",
@@ -84,8 +84,8 @@ fn forgetting_a_silent_agent_closes_its_socket() {
     assert_resends_full_state(agent);
 }
 
-/// The session still exists, because it waits for the result of a restart. Its state must be discarded together with
-/// the record.
+/// The session outlives the connection because it waits for the result of a restart. Forgetting the agent must discard
+/// the session's state together with the record.
 fn a_forgotten_agent_resends_its_full_state() {
     let server = Server::start(&[]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
@@ -104,7 +104,7 @@ fn a_forgotten_agent_resends_its_full_state() {
     assert_resends_full_state(agent);
 }
 
-/// Checks that a forgotten agent that continues to send heartbeats is asked for its full state.
+/// Sends heartbeats as a forgotten agent until the server requests the full state, then reports it.
 fn assert_resends_full_state(mut agent: Agent<'_>) {
     until_true("a request for the full state", || {
         messages::requests_full_state(&agent.send_heartbeat())

@@ -1,4 +1,4 @@
-//! G. Capabilities: what the server announces, and how it respects those of the agent.
+//! G. Capabilities: which ones the server announces, and how it respects the agent's.
 
 use ampora_proto::wire::{PackageStatuses, RemoteConfigStatuses};
 
@@ -125,7 +125,7 @@ fn c_076_defined_bits() {
     }
     assert!(
         crate::invariants::checked_messages() > 0,
-        "every message of the suite is checked for this"
+        "the `invariants` module should check every message for undefined bits"
     );
 }
 

@@ -1,4 +1,4 @@
-//! H. Replies: every message gets one, and its content follows certain rules.
+//! H. Replies: every message gets one, which reports either success or an error.
 
 use ampora_proto::wire::{CustomMessage, ServerErrorResponseType};
 use prost::Message;
@@ -129,7 +129,7 @@ fn c_086_error_has_no_other_parts() {
         assert!(messages::is_bad_request(&reply));
         reply.error_response = None;
         reply.instance_uid = Default::default();
-        assert_eq!(reply, Default::default(), "nothing else");
+        assert_eq!(reply, Default::default(), "only the error and the UID");
     }
 }
 
@@ -197,7 +197,7 @@ fn c_090_texts_without_secrets() {
         let mut message = agent.message();
         message.health = Some(messages::health(false, "password=hunter2"));
         let mut broken = message.encode_to_vec();
-        // a text with invalid UTF-8 after a valid one
+        // append a second health status whose text is not valid UTF-8
         broken.extend(messages::field(
             5,
             &messages::field(3, b"token=hunter2\xFF"),

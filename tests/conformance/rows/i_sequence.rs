@@ -84,7 +84,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-/// Sends heartbeats with these sequence numbers. Returns for each reply whether it requests the full state.
+/// Sends heartbeats with these sequence numbers. Returns whether each reply requests the full state.
 fn full_state_requests(agent: &mut Agent<'_>, numbers: &[u64]) -> Vec<bool> {
     let mut replies: Vec<ServerToAgent> = Vec::new();
     for number in numbers {
@@ -250,7 +250,7 @@ fn c_100_repeated_requests_are_rate_limited() {
 }
 
 fn c_101_agents_that_move_to_another_node() {
-    // a node that shuts down passes the sequence numbers on, a killed node does not
+    // a node hands over the sequence numbers when it shuts down, but not when it is killed
     for (end_node, requests_max) in [(stop as fn(Server), 0), (drop, 1)] {
         let [remaining_node, leaving_node] = Server::start_pair();
         let moving_agents = BOTH.map(|via| {

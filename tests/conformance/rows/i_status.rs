@@ -1,4 +1,4 @@
-//! I. Compressed status: omitted parts are unchanged, present parts replace the previous ones.
+//! I. Compressed status: a part that a message omits is unchanged, and a part that it includes replaces the old one.
 
 use ampora_proto::wire::{
     AgentToServer, AvailableComponents, ComponentDetails, EffectiveConfig, PackageStatus,

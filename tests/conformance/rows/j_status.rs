@@ -204,7 +204,7 @@ fn c_108_health_tree() {
         let tree = server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "StatusRecoverableError"
         });
-        assert_eq!(tree["start_time"], json!(null), "not running");
+        assert_eq!(tree["start_time"], json!(null), "0 means not running");
         assert_eq!(tree["status_time"], "2023-11-14T22:13:20.123Z");
         let leaf = &tree["components"]["pipeline:traces"]["components"]["receiver:otlp"];
         assert_eq!(leaf["status"], "an arbitrary text");
@@ -312,7 +312,7 @@ fn c_112_effective_config_secrets() {
     assert_eq!(
         bodies.permissions().mode() & 0o077,
         0,
-        "other users cannot read it"
+        "other users cannot read the `bodies` directory"
     );
 }
 
@@ -420,7 +420,7 @@ fn c_116_huge_reports() {
     });
 }
 
-/// Returns a health tree with this number of levels.
+/// Returns an encoded `health` field whose tree has this number of levels.
 fn deep_health_tree(levels: usize) -> Vec<u8> {
     let mut tree = vec![0x08, 1];
     for _ in 1..levels {

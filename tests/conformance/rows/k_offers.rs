@@ -177,7 +177,7 @@ fn c_142_assignments_are_validated_and_authorized() {
         "/configurations/empty/versions",
         &json!({"files": []}),
     );
-    assert_eq!(status, 422, "missing fields are an error: {problem}");
+    assert_eq!(status, 422, "an empty file list is an error: {problem}");
     let body = json!({"selector": "env in (", "configuration": null});
     let (status, problem) = server.request("PUT", "/groups/broken", &body);
     assert_eq!(status, 422, "{problem}");

@@ -204,7 +204,7 @@ fn c_121_reported_hash_is_compared() {
         let offer = reply.remote_config.expect("the offer in the same reply");
         assert_eq!(offer.config_hash, hash);
         let reply = agent.report(&hash, Applied);
-        assert_eq!(reply.remote_config, None, "{via:?}: equal");
+        assert_eq!(reply.remote_config, None, "{via:?}: the hashes are equal");
         assert_nothing_offered(&mut agent, 3);
     }
 }
@@ -223,13 +223,13 @@ fn c_122_equal_hash_is_not_offered_again() {
             leave_and_reconnect(&server, &mut agent);
             assert_nothing_offered(&mut agent, 3);
         }
-        // a collector that needs more time than the timeout of its supervisor
+        // a collector starts so slowly that its supervisor times out and reports a failure
         let (mut agent, hash) = agent_with_offer(&server, via);
         agent.send_part(|message| message.health = Some(messages::health(false, "starting")));
         agent.report(&hash, Failed);
         assert_nothing_offered(&mut agent, 3);
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
-        assert_eq!(agent.offer().config_hash, hash, "{via:?}: it is healthy");
+        assert_eq!(agent.offer().config_hash, hash, "{via:?}: once healthy");
         agent.report(&hash, Applied);
         server.wait_for_agent("the applied status", agent.uid, |agent| {
             agent["config"]["status"] == "applied" && agent["config"]["drifted"] == false
@@ -303,7 +303,7 @@ fn c_126_omitted_status() {
         assert_eq!(
             agent.offer().config_hash,
             hash,
-            "{via:?}: heartbeats are enough"
+            "{via:?}: a change is offered although the agent omits its status"
         );
     }
 }
@@ -312,14 +312,14 @@ fn c_127_new_configuration_is_sent_promptly() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        // one offer may be delayed because the machine pauses
+        // try up to three times, because a stall of the machine may delay an offer
         let is_prompt = (1..=3).any(|number| {
             let hash = server.assign_yaml(&agent.label, &format!("a: {number}\n"));
             let since = crate::deadline::Stopwatch::now();
             assert_eq!(agent.offer().config_hash, hash);
             let took = since.elapsed();
             agent.report(&hash, Applied);
-            // one second, and a margin for the rest of the suite on a small machine
+            // the target is one second; the rest is a margin for concurrent tests on a small machine
             took.as_millis() < 3000
         });
         assert!(is_prompt, "{via:?}: three offers were late");

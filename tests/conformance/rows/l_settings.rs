@@ -1,4 +1,4 @@
-//! L. Connection settings and M. Credentials: not supported yet.
+//! Groups L (connection settings) and M (credentials): not supported yet.
 
 use crate::row::{Row, open};
 

@@ -1,4 +1,4 @@
-//! N. Certificate requests and O. Own telemetry: not supported yet.
+//! Groups N (certificate requests) and O (the agents' own telemetry): not supported yet.
 
 use crate::row::{Row, open};
 

@@ -133,7 +133,7 @@ fn c_213_half_open_connection() {
 fn c_214_agent_that_stops_polling() {
     let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::Http);
-    // if the machine pauses for a whole window, the check may be too late
+    // retry, because the check misses the stale state if the machine stalls for a whole heartbeat window
     let was_stale = (0..3).any(|_| {
         agent.send_heartbeat();
         server.wait_for_agent("the heartbeat", agent.uid, |agent| {

@@ -100,7 +100,7 @@ fn c_240_command_has_no_other_parts() {
         let (mut offers, mut commands) = (0, 0);
         while offers == 0 || commands == 0 {
             let message = agent.next();
-            // every message is checked for other parts beside a command
+            // the `invariants` module checks that a message with a command has no other parts
             commands += usize::from(message.command.is_some());
             if let Some(offer) = &message.remote_config {
                 assert_eq!(offer.config_hash, hash);
@@ -143,7 +143,7 @@ fn c_242_at_most_once() {
             later.iter().all(|message| message.command.is_none()),
             "{via:?}"
         );
-        // another restart, and the server is killed immediately after sending it
+        // send another restart command just before the server is killed
         restart(&server, &agent);
         expect_restart(&mut agent);
         saved_agents.push((via, agent.uid, agent.sequence, agent.label.clone()));

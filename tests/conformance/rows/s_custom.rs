@@ -96,7 +96,7 @@ fn capable_agent(server: &Server, via: Via) -> Agent<'_> {
     agent
 }
 
-/// Disconnects the agent and waits until the server reports it.
+/// Disconnects the agent and waits until the server reports it as disconnected.
 fn disconnect(agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
     agent.server.wait_for_agent("goodbye", agent.uid, |agent| {

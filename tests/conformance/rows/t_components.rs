@@ -228,7 +228,7 @@ fn c_260_full_state_with_the_list() {
         let mut agent = reporting_agent(&server, via);
         agent.sequence += 1;
         let reply = send_components(&mut agent, component_list(&[6; 32], &[]));
-        // the full state contains the list, so it is not requested separately
+        // the list is not requested separately, because the full state includes it
         assert!(messages::requests_full_state(&reply) && !messages::requests_components(&reply));
         let before = server.metric("ampora_opamp_full_state_bytes_total");
         let mut full = agent.full();

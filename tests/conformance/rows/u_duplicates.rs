@@ -53,8 +53,8 @@ fn assigned_uid(reply: &ServerToAgent) -> Option<Uuid> {
     Some(Uuid::from_slice(&identification.new_instance_uid).expect("the UID should have 16 bytes"))
 }
 
-/// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether
-/// `first` received it, and the new UID.
+/// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether that
+/// agent was `first`, and the new UID.
 fn alternate_until_reassigned(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
     report(first, "first");
     first.wait_for_session();

@@ -43,7 +43,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-/// Time limit for the end of a connection after its Close frame was answered.
+/// Time limit for the server to answer a Close frame and close the TCP connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 fn c_268_close_frame() {
@@ -69,7 +69,7 @@ fn c_269_close_is_answered() {
         &[],
         &[0x03, 0xE9, b'b', b'y', b'e'],
     ] {
-        // one response may be delayed because the machine pauses
+        // try up to three times, because a stall of the machine may delay a response
         let is_prompt = (0..3).any(|_| time_close_handshake(&server, payload) < CLOSE_TIMEOUT);
         assert!(is_prompt, "{payload:?}: three answers were late");
     }

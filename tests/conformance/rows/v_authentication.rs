@@ -173,7 +173,7 @@ fn c_285_every_poll_is_authenticated() {
     server.wait_for_agent("the disconnect", agent.uid, |agent| {
         agent["owner_node"].is_null()
     });
-    // the token changes between polls, so revoking the old one does not affect the agent
+    // the agent is served again once it polls with a valid token
     agent.token = Some(next);
     agent.reconnect();
     assert_eq!(messages::error(&agent.hello()), None);
@@ -226,7 +226,7 @@ fn c_287_bound_to_the_agent() {
         assert!(messages::is_bad_request(
             &thief.send_part(messages::goodbye)
         ));
-        // the message is ignored completely
+        // the thief's messages have no effect on the agent
         assert_eq!(agent.offer().config_hash, hash);
         let view = server.get(&format!("/agents/{}", agent.uid));
         assert_eq!(view["state"], "connected");
@@ -234,7 +234,7 @@ fn c_287_bound_to_the_agent() {
     }
 }
 
-/// Returns whether a file below `dir` contains these bytes.
+/// Returns whether any file below `dir`, except `admin.token`, contains these bytes.
 fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
     fs::read_dir(dir)
         .expect("the directory should be accessible")

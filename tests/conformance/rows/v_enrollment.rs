@@ -30,7 +30,7 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
     for (uid, via) in uids.into_iter().zip(BOTH) {
         for _ in 0..2 {
             let mut agent = Agent::with_token(&server, via, uid, &token);
-            assert!(is_served(&agent.hello()), "the agent is already enrolled");
+            assert!(is_served(&agent.hello()), "within the limit of uses");
         }
     }
     assert_eq!(token_uses(&server, &id), 2);
@@ -39,7 +39,7 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
         for _ in 0..3 {
             assert!(
                 messages::is_bad_request(&late.hello()),
-                "the connection stays open"
+                "a third agent is rejected each time, but its connection stays open"
             );
         }
         assert!(!server.has_agent(late.uid));
@@ -94,7 +94,7 @@ pub(crate) fn token_labels_override_reported_labels() {
         });
         assert_eq!(view["group"], site.as_str());
         assert_eq!(agent.offer().config_hash, hash);
-        // operators cannot remove these labels either
+        // operators cannot remove or change the token's labels either
         let path = format!("/agents/{}/labels", agent.uid);
         for (requested, expected) in [
             (

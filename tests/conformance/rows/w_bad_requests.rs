@@ -76,7 +76,7 @@ fn malformed_bodies() -> Vec<Vec<u8>> {
     let mut bodies = vec![
         vec![0xFF; 40],
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
-        // a field whose length exceeds the message
+        // a field whose length extends past the end of the message
         [&uid_field[..], &[0x1A, 0x7F, 1]].concat(),
         // a varint that never ends
         [&uid_field[..], &[0x10], &[0xFF; 11]].concat(),

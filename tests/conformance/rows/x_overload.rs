@@ -81,7 +81,7 @@ fn c_311_slow_start() {
     for agent in &mut agents {
         assert_eq!(messages::error(&agent.hello()), None);
         agent.wait_for_session();
-        // report some configuration, because slow start does not delay agents that have none
+        // report an arbitrary configuration, because slow start does not delay agents that have none
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
         server.wait_for_agent("its report", agent.uid, |agent| {
             agent["config"]["reported_hash"].is_string()
@@ -111,7 +111,7 @@ fn c_311_slow_start() {
         for (number, agent) in agents.iter_mut().enumerate() {
             let replies = agent.send_heartbeats(2);
             let has_offer = replies.iter().any(|reply| reply.remote_config.is_some());
-            assert!(!has_offer, "agent {number} beyond a batch of {window}");
+            assert!(!has_offer, "extra offer to agent {number}, window {window}");
         }
         for number in &offered {
             agents[*number].report(&hash, RemoteConfigStatuses::Applied);

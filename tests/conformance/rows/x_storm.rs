@@ -62,7 +62,7 @@ fn c_306_throttled_agents_stay_connected() {
     }
     let headers = [PROTOBUF, ("OpAMP-Instance-UID", uid.as_str())];
     let (since, wait) = loop {
-        // measure from before the response, because the server counts from a later moment
+        // start timing before the request, so that this wait cannot end later than the server's
         let since = Stopwatch::now();
         let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
@@ -164,8 +164,8 @@ impl<'a> ReturningAgents<'a> {
         }
     }
 
-    /// Sends heartbeats until every agent was asked for its full state and has sent it. The rates must never exceed
-    /// the limits.
+    /// Sends heartbeats until every agent was asked for its full state and has sent it. Checks that the server
+    /// stays within both rate limits.
     fn resend_full_states(mut self, agents_per_second: usize, bytes_per_second: usize) {
         let since = Stopwatch::now();
         let (mut asked, mut bytes) = (0, 0);
@@ -187,7 +187,7 @@ impl<'a> ReturningAgents<'a> {
                 let seconds = since.elapsed().as_secs_f64() + 1.0;
                 let limit = seconds * agents_per_second as f64 + 1.0;
                 assert!(f64::from(asked) <= limit, "{asked} in {seconds} s");
-                // some agents may have been asked while the server expected smaller reports
+                // allow six extra reports, because the server initially underestimates their size
                 let limit = seconds * bytes_per_second as f64 + 6.0 * full.encoded_len() as f64;
                 assert!(bytes as f64 <= limit, "{bytes} bytes in {seconds} s");
             }
@@ -210,10 +210,10 @@ fn c_310_full_states_within_their_budget() {
     ReturningAgents::unknown(&server, 30, 100).resend_full_states(3, 64 << 20);
     assert_eq!(server.metric("ampora_opamp_full_states_asked_total"), 30.0);
     assert!(server.metric("ampora_opamp_full_states_deferred_total") > 0.0);
-    // large reports, so that the limit in bytes applies; the first ones are larger than expected
+    // large reports, so that the limit in bytes applies; the server underestimates the first ones
     let server = start(settings(1_000, 256 << 10));
     ReturningAgents::unknown(&server, 24, 100_000).resend_full_states(1_000, 256 << 10);
-    // the last reply that was read may belong to an earlier message of an agent that was asked in the meantime
+    // the metric may lag: the last reply that an agent read may answer an earlier message, not its full state
     until_true("every full state was counted", || {
         server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0
     });

@@ -86,7 +86,7 @@ fn c_313_unknown_fields() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        // at three levels of nesting
+        // add unknown fields at three levels of nesting
         let mut body = agent.message().encode_to_vec();
         body.extend(unknown_fields());
         let description = messages::description(&[("conf", &agent.label)]);
@@ -151,7 +151,8 @@ fn c_314_unknown_enums() {
 }
 
 fn c_315_no_private_fields() {
-    // every message of the suite is decoded and its length is compared, so fields outside the schema would be detected
+    // the `invariants` module detects fields outside the schema by comparing each message's size before and after
+    // decoding
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
@@ -171,11 +172,11 @@ fn c_316_order_and_repetition() {
         let mut agent = Agent::new(&server, via);
         let first = messages::description(&[("conf", &agent.label)]);
         let second = messages::description(&[("second", "half")]);
-        let number = agent.message();
+        let heartbeat = agent.message();
         let mut body = messages::field(5, &messages::health(true, "first of all").encode_to_vec());
         body.extend(messages::field(3, &second.encode_to_vec()));
         body.extend_from_slice(&[0x10, 9]);
-        body.extend(number.encode_to_vec());
+        body.extend(heartbeat.encode_to_vec());
         body.extend_from_slice(&[0x10, 0]);
         body.extend(messages::field(3, &first.encode_to_vec()));
         let reply = agent.request_bytes(&body);

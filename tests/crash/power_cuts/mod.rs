@@ -4,8 +4,8 @@
 //! Everything that was acknowledged before the copy must exist unchanged, and the store must open without
 //! manual repair.
 //!
-//! The process is stopped while its disk is copied. Disks that lose their own cache are not simulated. `AMPORA_SEED`
-//! repeats the random decisions of a run.
+//! The process is stopped while its disk is copied. Loss of a drive's internal write cache is not simulated. Set
+//! `AMPORA_SEED` to reproduce the random decisions of a run.
 
 mod machine;
 
@@ -25,7 +25,7 @@ use machine::Machine;
 
 const CUTS: usize = 20;
 const CLIENTS: usize = 4;
-/// Time until clients have read the last responses of a stopped process.
+/// Time allowed for clients to read the last responses from a stopped process.
 const RESPONSE_GRACE_PERIOD: Duration = Duration::from_millis(50);
 
 /// Runs the load, stops the process at a random moment, and copies the disk. Every acknowledgement that a

@@ -86,8 +86,8 @@ fn check_location(problem: &ConfigProblem, lines: u64) {
     }
 }
 
-/// Checks that a configuration stays the same when it is printed and loaded again. The first printing makes relative
-/// paths absolute.
+/// Checks that a configuration stays the same when it is printed and loaded again. The comparison starts after one
+/// round trip, because printing makes relative paths absolute.
 fn check_round_trip(loaded: &Loaded) {
     locate_admin(&loaded.config, None);
     let Some(first) = load_printed(&effective(&loaded.config)) else {

@@ -1,6 +1,6 @@
 //! Fuzz target: decodes arbitrary bytes as stored values.
 //!
-//! The result must be an error, or a value that is encoded and decoded without a change. The first byte selects the
+//! The result must be an error, or a value that survives an encode/decode round trip. The first byte selects the
 //! type. If its highest bit is set, the remaining bytes are the body, and the target adds a valid envelope, because
 //! mutations would hardly ever produce a valid checksum.
 

@@ -1,6 +1,6 @@
-//! Fuzz target: decodes arbitrary bytes as a message of an agent.
+//! Fuzz target: decodes arbitrary bytes as a message from an agent.
 //!
-//! The result must be a message or an error response that can be sent. Decoding must never panic, and must always
+//! The result must be a decoded message or a valid error response. Decoding must never panic, and must always
 //! return the same result for the same bytes.
 
 use ampora_proto::attributes::{components_json, fingerprint, health_json, identity, merged};

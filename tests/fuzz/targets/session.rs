@@ -319,8 +319,8 @@ impl Harness {
         }
     }
 
-    /// Checks that a request may be sent: by the owner, to a connected agent that supports it. A command must be sent
-    /// alone and only once.
+    /// Checks that requests are sent only by the owner, and only to a connected agent that supports them. A command
+    /// must be sent alone and only once.
     fn check_and_send(&mut self, outgoing: &Outgoing) {
         let supports = |bit: u64| self.session.capabilities() & bit != 0;
         if let Some(hash) = outgoing.offer {
@@ -369,7 +369,7 @@ impl Harness {
                 let due = self.session.poll_timeout();
                 assert!(
                     due.is_none_or(|due| due > self.now_ms),
-                    "asks to be called again immediately: {due:?}"
+                    "the caller would busy-loop: {due:?}"
                 );
                 return;
             };

@@ -4,7 +4,7 @@
 use crate::regions::*;
 
 #[test]
-fn an_invitation_connects_one_cluster_once_until_either_side_ends_it() {
+fn an_invitation_is_single_use_and_either_cluster_can_disconnect() {
     let (eu, us, ap) = (
         Cluster::one_with(&["cluster.name=eu"]),
         Cluster::of_one(),

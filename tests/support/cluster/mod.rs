@@ -28,7 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A cluster of real processes.
 ///
-/// Tests address a node by its *slot*: the number of its directory and its loopback address. Node IDs follow the order
+/// Tests address a node by its *slot*: the number N in its directory name and in 127.0.0.N. Node IDs follow the order
 /// of joining, so they equal the slots if the nodes are started in order.
 pub(crate) struct Cluster {
     // Declared before `home` so that it is dropped first, because a failed test prints the logs of the nodes
@@ -38,7 +38,7 @@ pub(crate) struct Cluster {
     flags: BTreeMap<u64, Vec<String>>,
     /// Settings of all nodes.
     settings: Vec<String>,
-    /// The network between the nodes, if tests can interrupt it.
+    /// The simulated network between the nodes, or `None` if they connect directly.
     net: Option<Net>,
     runtime: tokio::runtime::Runtime,
     client: reqwest::Client,
@@ -109,7 +109,7 @@ impl Cluster {
             client: reqwest::Client::builder()
                 .no_proxy()
                 .timeout(REQUEST_TIMEOUT)
-                // nodes close connections that are idle for longer
+                // drop idle connections before the node closes them
                 .pool_idle_timeout(Duration::from_secs(5))
                 .build()
                 .expect("the client should build"),
@@ -129,7 +129,7 @@ impl Cluster {
         let join = format!("cluster.join={token}");
         self.start(2, &["--set", &join]);
         self.start(3, &["--set", &join]);
-        // the first node must not be killed before the change is complete, because its vote is needed until then
+        // Wait for the membership change to complete: until then, killing node 1 would lose the quorum.
         eventually("the voters have changed", TIMEOUT, || {
             self.node(1)
                 .log()

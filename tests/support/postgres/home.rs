@@ -17,7 +17,7 @@ use super::Version;
 
 /// The cleanup script.
 ///
-/// It waits until its standard input is closed, then ends every process whose working directory is in the directory.
+/// It waits until its standard input is closed, then kills every process whose working directory is below `$1`.
 /// Servers are first asked to stop, so that they release their shared memory.
 const CLEANUP_SCRIPT: &str = r#"
 read -r _
@@ -77,7 +77,7 @@ fn spawn_cleanup(root: &Path) {
 pub(super) enum Account {
     /// The account that runs the tests.
     Current,
-    /// The user of the distribution's package.
+    /// The `postgres` user that the distribution's package creates.
     Postgres {
         /// The user ID.
         uid: u32,

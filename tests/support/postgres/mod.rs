@@ -26,7 +26,7 @@ use process::Process;
 /// The password of the user `postgres`, which is needed only over TCP. No output may ever contain it.
 pub(crate) const PASSWORD: &str = "hunter2secret";
 
-/// Ports on which servers listen. They are below the range for outgoing connections, so that a port is still free when
+/// Ports on which servers listen. They are below the ephemeral port range, so that a port is still free when
 /// its server is restarted.
 const PORTS: std::ops::Range<u16> = 12_000..32_000;
 
@@ -201,7 +201,7 @@ impl Server {
         psql(&self.programs, &self.url(database), sql)
     }
 
-    /// Writes a file into the data directory that only the server can read.
+    /// Writes a file, readable only by the server, into the data directory.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
         fs::write(&path, text).expect("the file should be written");
@@ -250,7 +250,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // only a regular stop releases the shared memory
+        // send SIGQUIT first, because SIGKILL would leak the shared memory
         self.thaw();
         self.process.end(home::Signal::QUIT);
         self.process.kill();

@@ -39,7 +39,7 @@ impl Server {
         command.current_dir(&pooler.home).arg(&file);
         let socket = pooler.home.join(".s.PGSQL.6432");
         let is_up = |_| std::os::unix::net::UnixStream::connect(&socket).is_ok();
-        assert!(pooler.process.start(command, is_up), "a socket is taken");
+        assert!(pooler.process.start(command, is_up), "the socket is in use");
         pooler
     }
 }

@@ -4,7 +4,7 @@ use super::home::{self, Account};
 use super::{Listen, Server, run_checked};
 
 impl Server {
-    /// Starts a hot standby of this server on a socket or port of its own. The primary does not retain data for it.
+    /// Starts a hot standby of this server on a socket or port of its own. The primary does not retain WAL for it.
     pub(crate) fn replica(&self, listen: Listen) -> Server {
         let home = home::create("replica");
         let mut copy = Account::get().command(&self.programs.join("pg_basebackup"));

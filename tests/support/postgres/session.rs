@@ -35,7 +35,7 @@ impl Server {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // at the end of its input, psql ends, and its server process with it
+        // closing standard input makes psql exit, which also ends its backend process
         drop(self.0.stdin.take());
         drop(self.0.wait());
     }

@@ -16,7 +16,7 @@ const NAME: &str = "space";
 /// Mounts the file system in a namespace of its own, then starts the server.
 const MOUNT: &str = "mount -t tmpfs -o \"$1\" tmpfs \"$2\" && shift 2 && exec \"$@\"";
 
-/// Returns the command for a server that sees a small file system in its directory.
+/// Wraps the command `server` so that it runs with a private tmpfs of `bytes` bytes mounted below `home`.
 pub(super) fn wrap(home: &Path, bytes: u64, server: &Command) -> Command {
     let mut options = format!("size={bytes},mode=0700");
     match Account::get() {

@@ -27,7 +27,8 @@ const CANARIES: usize = 8;
 const PAUSE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Runs the rollout until it is resumed. Signals `started` when faults may begin.
+/// Starts the rollout, pauses it, adds agents to its first stage and resumes it. Signals `started` once the rollout
+/// exists and fault injection may begin.
 pub(crate) async fn roll_out(
     clients: Clients,
     rng: Rng,

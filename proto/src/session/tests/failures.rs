@@ -84,8 +84,8 @@ fn a_hash_that_failed_before_this_session_is_not_offered() {
     );
 }
 
-/// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although it runs.
-/// It reports APPLIED when the same configuration is offered again.
+/// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although the
+/// collector runs. The supervisor reports APPLIED when the same configuration is offered again.
 #[test]
 fn a_failed_configuration_is_offered_once_more_when_the_agent_is_healthy() {
     for transport in [Transport::WebSocket, Transport::Http] {

@@ -111,7 +111,7 @@ fn offers_need_the_capability_an_assignment_and_ownership() {
 
 /// C-128, C-129.
 #[test]
-fn the_newest_configuration_is_offered_while_an_older_one_is_applied() {
+fn the_newest_configuration_is_offered_while_an_older_one_is_being_applied() {
     let mut test = TestSession::with_desired(A);
     assert_eq!(test.next_push(), Some(offer(A)));
     test.session.set_desired(Some([0xC; 32]));
@@ -122,11 +122,7 @@ fn the_newest_configuration_is_offered_while_an_older_one_is_applied() {
     assert_eq!(test.reply_to(heartbeat(3).status(&B, APPLYING)), ACK);
     assert_eq!(test.reply_to(heartbeat(4).status(&B, APPLIED)), ACK);
     test.session.set_desired(Some(A));
-    assert_eq!(
-        test.next_push(),
-        Some(offer(A)),
-        "the first one is desired again"
-    );
+    assert_eq!(test.next_push(), Some(offer(A)), "A is desired again");
 }
 
 /// C-139.
@@ -225,7 +221,7 @@ fn an_offer_lost_with_its_connection_is_repeated_on_the_next() {
     assert_eq!(
         test.reply_to(heartbeat(2)),
         offer(A),
-        "it was written, but the agent sent nothing afterwards"
+        "the offer was written, but the agent sent nothing afterwards"
     );
     test.reconnect();
     assert_eq!(
@@ -258,13 +254,13 @@ fn a_lost_configuration_is_offered_again_but_not_in_a_loop() {
     assert_eq!(
         test.reply_to(heartbeat(6).status(&B, APPLIED)),
         offer(A),
-        "another configuration replaced it"
+        "B replaced A again, and the delay has passed"
     );
 }
 
 /// A process that keeps its uid but not its configuration gets an offer with the first reply, each time.
 #[test]
-fn each_new_process_without_a_configuration_is_offered_it_at_once() {
+fn each_new_process_without_a_configuration_gets_an_offer_at_once() {
     for transport in [Transport::WebSocket, Transport::Http] {
         // Some clients start with 1, and some omit a status that they do not have.
         let starts = [

@@ -41,7 +41,7 @@ fn a_waiting_push_ends_when_the_assignment_is_removed() {
     assert!(test.session.is_idle());
 }
 
-/// The push was sent but not written, and is queued again.
+/// The connection closes before the push is confirmed as written. The push is queued again, but has nothing to offer.
 #[test]
 fn a_lost_push_without_an_assignment_ends_with_its_connection() {
     let mut test = TestSession::with_known_agent();
@@ -122,7 +122,7 @@ fn a_restart_is_never_sent_twice() {
     assert_eq!(
         test.events,
         [SessionEvent::RestartUnconfirmed(FIRST_ID)],
-        "it was not written completely, so the result is unknown"
+        "the command was not written completely, so the result is unknown"
     );
     assert_eq!(test.next_push(), None);
 }

@@ -23,12 +23,16 @@ fn a_sequence_gap_causes_a_full_state_request() {
         [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
     );
     assert_eq!(test.reply_to(full_report(4)), ACK);
-    assert_eq!(test.reply_to(heartbeat(2)), FULL_STATE, "a lower number");
+    assert_eq!(
+        test.reply_to(heartbeat(2)),
+        FULL_STATE,
+        "a lower number is a gap"
+    );
     assert_eq!(test.reply_to(full_report(3)), ACK);
     assert_eq!(
         test.reply_to(heartbeat(3)),
         FULL_STATE,
-        "the same number, other bytes"
+        "the same number with other bytes is a gap"
     );
 }
 
@@ -82,7 +86,7 @@ fn an_unanswered_request_is_repeated_with_doubling_delays() {
     );
 }
 
-/// If every message of a client is a gap, not every reply requests the full state.
+/// Requests for the full state are rate-limited even if every message of a client has a sequence gap.
 #[test]
 fn a_client_without_valid_numbers_is_not_asked_in_every_reply() {
     let mut test = TestSession::with_known_agent();
@@ -233,7 +237,7 @@ fn a_repeated_message_gets_a_reply_and_has_no_effect() {
     assert_eq!(test.reply_to(heartbeat(2)), ACK);
 }
 
-/// C-103: after a reconnect, older clients repeat everything but health and continue the sequence.
+/// C-103: after a reconnect, older clients continue the sequence and resend all parts except health.
 #[test]
 fn a_full_report_in_sequence_is_not_a_gap() {
     let mut test = TestSession::with_known_agent();

@@ -48,7 +48,7 @@ fn readme_rows() -> Vec<Vec<String>> {
     let rows: Vec<Vec<String>> = rows
         .map(|row| row.split('|').map(|cell| cell.trim().to_owned()).collect())
         .collect();
-    assert_eq!(rows.len(), 64, "a vector was added or lost");
+    assert_eq!(rows.len(), 64, "the README should list 64 vectors");
     rows
 }
 
@@ -107,7 +107,7 @@ fn every_vector_matches_the_table() {
     }
 }
 
-/// Counts the bytes that prost omits from a map. Go encodes each empty key or value in two bytes.
+/// Counts the bytes of a map that Go encodes but prost omits: two for each empty key or value.
 fn omitted<V: Default + PartialEq>(
     map: &BTreeMap<String, V>,
     count_nested: fn(&V) -> usize,
@@ -200,7 +200,7 @@ fn the_supervisor_over_http_is_served_without_a_gap() {
 }
 
 #[test]
-fn clients_over_http_are_served_without_a_gap() {
+fn v22_and_v23_clients_over_http_are_served_without_a_gap() {
     for prefix in ["agent22-http-in-", "agent23-http-in-"] {
         send_all(&mut over_http(), prefix, &[COMPONENTS, ACK]);
     }
@@ -279,7 +279,7 @@ fn the_supervisor_is_offered_each_configuration_once() {
         send_next(&mut test, ACK);
     }
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(test.next_push(), None, "the hash failed (C-131)");
+    assert_eq!(test.next_push(), None, "no retry after a failure (C-131)");
 
     test.session.set_desired(Some(good));
     assert_eq!(test.next_push(), Some(offer(good)));

@@ -47,7 +47,7 @@ impl Fleet {
         }
     }
 
-    /// Appends the record of a change that the fleet made on its own. The entry must still be allowed to change
+    /// Appends the record of a change that the fleet made on its own. The entry's row limit must leave room for
     /// [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn append_record(
         &mut self,

@@ -61,7 +61,7 @@ impl Fleet {
         let mut described =
             first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
         // At `SAFETY_LEVEL`, and at no other level, `since_ms == first_seen_ms` marks an agent whose first report was
-        // unhealthy. The rule is kept because replayed entries must produce the same state.
+        // unhealthy. This special case remains so that replaying old entries produces the same state.
         if let Some(health) = described
             .as_mut()
             .and_then(|described| described.health.as_mut())

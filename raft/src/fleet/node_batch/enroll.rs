@@ -67,8 +67,8 @@ impl Fleet {
 
 /// Replaces the labels of the previous token with those of the new one.
 ///
-/// Labels of the previous token that an operator changed are kept. If the labels do not fit into the record, only
-/// those of the new token are kept.
+/// If an operator changed a label of the previous token, that label is kept. If the combined labels exceed the limits,
+/// only those of the new token are kept.
 fn replace_token_labels(
     record: &mut AgentRecord,
     old_labels: &[(Arc<str>, Arc<str>)],

@@ -20,8 +20,8 @@ impl Fleet {
     /// Moves a record with its labels, session and queued deliveries.
     ///
     /// Sent deliveries keep the old uid, because the node that sent them still refers to them by that uid.
-    /// `reserved_rows` rows are reserved for later operations of the batch. If too few rows remain, the result is
-    /// `TooLarge`.
+    /// `reserved_rows` is the part of the entry's row limit that later operations of the batch need. Returns `TooLarge`
+    /// if the rename does not fit into the rest.
     pub(super) fn rename(
         &mut self,
         cx: &mut Context<'_>,

@@ -75,7 +75,7 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
     if let Some(health) = &update.health {
         agent.health = Some(merge_health(agent.health.as_ref(), health, wall_ms));
     }
-    // The offer is recorded first, because a status in the same update was reported after the offer was sent.
+    // Record the offer before the status: if an update contains both, the offer happened first.
     if let Some(hash) = update.sent_hash {
         agent.config.sent_hash = Some(hash);
     }
@@ -116,8 +116,8 @@ fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Hea
 
 /// Updates the configuration status.
 ///
-/// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash, as
-/// after a rollback, does not clear the failure. A hash in another server's format is never recorded as failed.
+/// A failure and its message are kept until the same hash is applied or another hash fails. Applying another hash, for
+/// example after a rollback, does not clear the failure. A hash in another server's format is never recorded as failed.
 fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
     let previous_hash = to_config_hash(config.reported_hash.as_deref());
     let previous_status = std::mem::replace(&mut config.status, report.status);
@@ -154,7 +154,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
     config.error = text;
 }
 
-/// Clears a failure once the agent reports the same hash as APPLIED and is healthy, in any order.
+/// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
 fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
     let running_hash = to_config_hash(config.reported_hash.as_deref());
     let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;

@@ -51,7 +51,7 @@ impl Fleet {
         Ok(Outcome::Removed { count, more: false })
     }
 
-    /// Marks an agent as disconnected from now on, because its owner died without releasing the session.
+    /// Marks an agent as disconnected at the current time. Used when its owner died without releasing the session.
     fn mark_disconnected(&mut self, cx: &mut Context<'_>, agent: &AgentRecord) {
         let mut agent = agent.clone();
         agent.session = None;

@@ -61,7 +61,7 @@ impl Fleet {
         self.put_body(cx, hash, body);
     }
 
-    /// The numbers of versions that can be removed.
+    /// Returns the version numbers that can be removed from a configuration.
     ///
     /// A version can be removed if it is not among the newest, is not assigned to any group, and is not the version
     /// that a group would revert to.

@@ -17,7 +17,7 @@ pub(in super::super) struct CountedFailure<'a> {
     pub(in super::super) agent: InstanceUid,
     /// The agent's error message.
     pub(in super::super) text: &'a Arc<str>,
-    /// Whether the agent reported no failure, but stayed unhealthy.
+    /// `true` if the agent stayed unhealthy, `false` if it reported a failure.
     pub(in super::super) is_unhealthy: bool,
 }
 
@@ -49,8 +49,8 @@ impl Fleet {
 }
 
 impl RolloutRecord {
-    /// Counts an agent toward one of the rollout's failure limits (a gate). An agent outside all stages counts in the
-    /// current one.
+    /// Counts an agent toward one of the rollout's failure limits (a gate). An agent that belongs to no stage is
+    /// counted in the current stage.
     fn count(&mut self, uid: InstanceUid, stage: Option<usize>, gate: Gate) {
         let index = stage.unwrap_or(self.stages.len().saturating_sub(1));
         self.adjust_failures(Some(index), gate, 1);
@@ -95,7 +95,8 @@ impl RolloutRecord {
     }
 }
 
-/// Counts an error message. Once the list is full, its last item, which has an empty text, counts all further messages.
+/// Counts an error message. The last slot of the list is an overflow bucket with an empty message, which counts all
+/// messages that have no slot of their own.
 fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
     let matching = failures
         .iter()

@@ -1,8 +1,8 @@
 //! Records each rollout (the change of a group from one configuration version to another) from start to end.
 //!
 //! A group has at most one open rollout. It starts when an operator changes the version that the group should run. It
-//! ends when a later one replaces it, when it has been rolled back, or when the background task `rollout` reports that
-//! it has finished. The steps themselves are in `assignment`, `move_rollout` and `rollout_failures`.
+//! ends when a later one replaces it, when it has been rolled back, or when the background task `rollout` reports it
+//! as finished. The steps of a rollout are implemented in `assignment`, `move_rollout` and `rollout_failures`.
 
 mod failures;
 mod note;
@@ -152,7 +152,7 @@ impl Fleet {
         self.start_rollout(cx, group, from, to);
     }
 
-    /// If the pace changed to all at once, changes the plan of the open rollout to match. The rollout can then no
+    /// If the pace changed to `AllAtOnce`, changes the plan of the open rollout to match. The rollout can then no
     /// longer be paused.
     fn record_pace_change(
         &mut self,
@@ -250,7 +250,7 @@ impl Fleet {
         }
     }
 
-    /// Starts rolling back the open rollout of a group. Returns `false` if there is none for this version.
+    /// Starts rolling back the open rollout of a group. Returns `false` if no rollout of this version is open.
     ///
     /// If no version was settled before, agents keep their configuration.
     pub(super) fn start_rollback(

@@ -32,8 +32,8 @@ impl RolloutRecord {
 }
 
 impl Fleet {
-    /// Performs a step and returns the group's new assignment. Returns `None` without a change if the step is not valid
-    /// in the current state.
+    /// Performs a step and returns the group's new assignment. If the step is not valid in the current state, changes
+    /// nothing and returns `None`.
     pub(in super::super) fn move_stage(
         &mut self,
         cx: &mut Context<'_>,
@@ -116,7 +116,7 @@ impl Fleet {
     }
 }
 
-/// Discards the soak time of a stage. Returns `None` if the stage must not soak again.
+/// Returns a stage to `Running`, so that it has to soak again. Returns `None` if the stage may not reopen.
 fn reopen(stage: &mut OpenedStage) -> Option<()> {
     std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }

@@ -54,7 +54,7 @@ impl Fleet {
         let reason = format!("paused by {}", cx.actor);
         let record = self.set_rollout_state(cx, stored, RolloutState::Paused, &reason);
         // Storing the rollout raises its revision. That invalidates steps that were proposed earlier, and makes every
-        // node check its agents.
+        // node recheck the desired configurations of its agents.
         let rollout = self.rollout_of(&stored.group);
         self.put_rollout(cx, rollout);
         Ok(record)

@@ -119,7 +119,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     assert_eq!(&*audit_record.before, before);
 }
 
-/// The bytes that are hashed must not change, because auditors compute the hashes too.
+/// The input of the hash must not change, because auditors recompute the hashes to verify the chain.
 #[test]
 fn the_digest_of_a_record_never_changes() {
     let record = AuditRecord {

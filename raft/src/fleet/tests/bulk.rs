@@ -43,7 +43,7 @@ pub(super) fn any_move(
     })
 }
 
-/// Makes a random step refer to an open bulk action.
+/// Points a randomly generated step at an open bulk action, if there is one.
 pub(super) fn aim(dispatch: &mut DispatchId, fleet: &Fleet) {
     if let Some(open) = fleet.open_bulk_actions().next() {
         *dispatch = open.id;
@@ -115,7 +115,7 @@ impl Restart {
         Some(self.log.fleet.agent(uid(n))?.session?.fence)
     }
 
-    /// Tries to restart every agent, and returns the number of agents for which the fleet allows it.
+    /// Completes the restart of each connected agent whose delivery was released. Returns the number of these agents.
     fn restart_released(&mut self) -> usize {
         let agents = 0..self.log.fleet.agents_len() as u64;
         agents
@@ -199,7 +199,7 @@ fn failures_of_all_batches_add_up_and_stop_the_restart() {
     restart.pass_confirm_timeout();
     restart.step();
     assert_eq!(restart.restart_released(), 20, "two failures are tolerated");
-    // The batch of this agent is over, so the restart is not the cause.
+    // Agent 3 belongs to the finished first batch, so its bad health is not attributed to the restart.
     restart.set_health(3, false);
     restart.set_health(11, false);
     restart.pass_confirm_timeout();
@@ -226,7 +226,7 @@ fn an_agent_that_disconnects_before_its_restart_is_skipped() {
 }
 
 #[test]
-fn a_selector_waits_for_disconnected_agents_and_restarts_them_in_batches() {
+fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
     let mut restart = Restart::create(30, Some(selector("*")));
     for n in 0..30 {
         restart.disconnect(n, ReleaseReason::Lost);

@@ -153,7 +153,7 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
         log.state(id, agents),
         Some(DeliveryState::Failed(DeliveryError::LacksCapability))
     );
-    assert_eq!(log.state(id, agents + 1), None, "no description");
+    assert_eq!(log.state(id, agents + 1), None, "agent is undescribed");
     assert_eq!(
         log.fleet.dispatch(id).expect("dispatch should exist").state,
         DispatchState::Active

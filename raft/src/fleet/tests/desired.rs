@@ -89,7 +89,7 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("a".into()),
-            "then the name is compared"
+            "ties are broken by name"
         );
         log.group("prod", 0, "*", Assign::Nothing);
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
@@ -179,7 +179,7 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
     assignment.settled = None;
     assignment.threshold = 0;
     let all = agents_on_next(&mut log, &assignment).len() as u64;
-    assert_eq!(all, agents, "none of them has a configuration");
+    assert_eq!(all, agents, "unconfigured agents get the next version");
 }
 
 /// These values must not change, because all Ampora versions that apply the same log must order agents identically.

@@ -46,7 +46,7 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     log.outcome(Proposal::ExpireDeliveries { limit: 9 });
     assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Expired));
     assert_eq!(log.state(ids[1], 1), Some(DeliveryState::Queued));
-    // A later dispatch has its full duration.
+    // Earlier downtime does not shorten the lifetime of a new dispatch.
     let Outcome::Dispatch(created) = log.outcome(restart_request(1)) else {
         panic!("refused");
     };
@@ -58,7 +58,7 @@ fn time_with_a_leader_is_not_counted_twice() {
     let mut log = stopped_at(7 * HOUR_MS);
     let wall_ms = WALL_MS + 7 * HOUR_MS;
     assert_eq!(record_clock(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
-    // The record is repeated, or a new leader took over immediately.
+    // Recording the same times again, as after a retry or an immediate change of leader, adds nothing.
     assert_eq!(record_clock(&mut log, true, 7 * HOUR_MS, wall_ms + 90), 90);
 }
 

@@ -96,7 +96,7 @@ fn an_expired_token_only_rejects_new_agents() {
 }
 
 #[test]
-fn an_agent_is_bound_to_its_token_until_it_is_revoked() {
+fn an_agent_is_bound_to_its_token_until_the_token_is_revoked() {
     let mut log = Log::with_node();
     for id in ["a", "b"] {
         log.add_enrollment_token(token(id, None, None));
@@ -222,7 +222,7 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
 }
 
 #[test]
-fn agents_without_data_are_removed_with_their_token() {
+fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
     let claims = (1..=3).map(|n| claim(n, None));
@@ -362,7 +362,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
     assert_eq!(log.server_labels(1), []);
 }
 
-/// Otherwise, any agent with the new token could take over the uid and inherit the labels of the revoked token.
+/// If the labels were kept, any agent with the new token could take over the uid and inherit them.
 #[test]
 fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let mut log = Log::with_node();
@@ -384,7 +384,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     log.revoke("a");
     assert!(!log.fleet.has_tokens_to_sweep(0), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);
-    assert_eq!(log.server_labels(1), before, "it stays in its group");
+    assert_eq!(log.server_labels(1), before, "revoking keeps the labels");
     assert_eq!(log.fleet.token_labels(uid(1)), []);
     let rename = SessionOp::Rename {
         from: uid(1),

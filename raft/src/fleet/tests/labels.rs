@@ -54,7 +54,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     assert_eq!(
         group(&log, 1).as_deref(),
         Some("prod"),
-        "it hides the reported label"
+        "a server label overrides the reported label"
     );
     assert_eq!(
         log.apply(labels(1, &server_labels)).effects,

@@ -26,7 +26,7 @@ fn body_part(n: u32, part: u16, parts: u16, bytes: usize) -> Proposal {
 }
 
 #[test]
-fn full_batches_stay_within_the_rows_of_an_entry() {
+fn full_batches_stay_within_the_row_limit() {
     let mut log = Log::with_node();
     let op_count = OPS_MAX as u64;
     let claims: Vec<_> = (0..op_count).map(|n| claim(n, None)).collect();
@@ -123,7 +123,7 @@ fn parts_of_bodies_arrive_in_any_order_and_are_limited() {
     while log.outcome(body_part(2, parts, BODY_PARTS_MAX, BODY_PART_BYTES_MAX)) == Outcome::Done {
         parts += 1;
     }
-    assert!(parts < 8, "a body of {parts} parts of 256 KiB");
+    assert!(parts < 8, "{parts} parts of 256 KiB were accepted");
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn the_oldest_unused_upload_is_removed_with_its_rows() {
         .collect();
     assert_eq!(removed.len(), 2, "both parts of the first upload");
     assert!(last.dirty.contains(&RowKey::BodyMeta(ConfigHash([0; 32]))));
-    assert!(log.fleet.body(&hash(9)).is_some(), "a version uses it");
+    assert!(log.fleet.body(&hash(9)).is_some(), "a used body is kept");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     assert_eq!(
         create_version(2),
         (4, hash(2), true),
-        "later content also creates a new version"
+        "switching back also creates a new version"
     );
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));

@@ -114,8 +114,8 @@ fn event_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     quarantines.count() + other_events
 }
 
-/// An operator's entry leaves an audit record exactly if it changes or reads something. Other entries leave the
-/// records that [`event_count`] counts.
+/// An operator's entry leaves an audit record if and only if it changes or reads something. Other entries leave
+/// the records that [`event_count`] counts.
 fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
     let records: Vec<_> = applied
         .puts
@@ -167,7 +167,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     assert_eq!((new.last, new.hash), last);
 }
 
-/// Returns `true` if the entry changes the uid of an agent to this one, together with its session.
+/// Returns `true` if the entry renames an agent to `uid`. The session moves to the new uid too.
 fn renames_to(entry: &Entry, uid: InstanceUid) -> bool {
     let Proposal::NodeBatch(batch) = &entry.proposal else {
         return false;
@@ -327,7 +327,7 @@ fn inject_failure(update: &mut AgentUpdate, fleet: &Fleet) {
     }
 }
 
-/// Makes changes of groups refer to existing objects.
+/// Rewrites a proposal that changes a group or rollout so that it refers to existing objects.
 fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     if let Proposal::MoveRollout(step) = proposal
         && let Some((group, rollout, _)) = fleet.running_rollouts().next()

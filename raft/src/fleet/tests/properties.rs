@@ -12,7 +12,7 @@ use super::*;
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
-/// The number of entries for each kind of proposal. It is used to detect a generator whose entries are all rejected.
+/// The number of entries for each kind of proposal. Used to detect a generator whose entries are all rejected.
 type KindCounts = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
@@ -80,8 +80,8 @@ fn kind(proposal: &Proposal) -> &'static str {
     }
 }
 
-/// Counts the entry in `recorded` if it wrote an audit record, and in `effective` if it was neither rejected nor a no-
-/// op.
+/// Counts the entry in `recorded` if it wrote an audit record, and in `effective` if it was neither rejected nor a
+/// no-op.
 fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, applied: &Applied) {
     let mut puts = applied.puts.iter();
     if puts.any(|put| matches!(put, (RowKey::Audit(_), Some(_)))) {
@@ -101,8 +101,8 @@ fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, appl
     }
 }
 
-/// Returns entries that create a group of three agents whose second version is being rolled out, or has already failed
-/// on one of them. Random logs rarely reach this state.
+/// Returns entries that create a group of three agents and start the rollout of version 2. If `failed` is set, that
+/// version then fails on one agent. Random logs rarely reach these states.
 fn rollout_prefix(failed: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
     let node = Proposal::RegisterNode(RegisterNode {

@@ -1,4 +1,4 @@
-//! Tests connections to regions (other Ampora clusters): invitations, names, and rosters (the keys and addresses of a
+//! Tests links to regions (other Ampora clusters): invitations, names, and rosters (the keys and addresses of a
 //! region's nodes).
 
 use super::model::CheckedLog;
@@ -110,7 +110,7 @@ fn an_invitation_can_be_accepted_once_and_only_before_it_expires() {
 }
 
 #[test]
-fn names_are_unique_and_fixed_while_a_connection_exists() {
+fn names_are_unique_and_fixed_while_a_link_exists() {
     let mut eu = Cluster::new();
     eu.assert_rejected("eu", invite(1), RegionRejection::SameName("eu".into()));
     eu.change("us", add(2)).unwrap();

@@ -39,8 +39,8 @@ impl Log {
         })
     }
 
-    /// Proposes the same removal until nothing remains, and returns how much was removed. Checks the row limit of
-    /// each entry.
+    /// Repeats the proposal until nothing is left to remove, and returns the number of removed items. Checks the row
+    /// limit of each entry.
     fn run_retention(&mut self, retention: Retention) -> u32 {
         let mut total = 0;
         loop {
@@ -85,7 +85,7 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     assert_eq!(log.state(sent, 1), Some(DeliveryState::Sent));
     assert!(
         log.mark(sent, 1, MarkTo::Failed(DeliveryError::Unconfirmed)),
-        "the sender finishes it"
+        "the sending node can still finish the delivery"
     );
     let again = log.forget(1, None);
     assert_eq!(again, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
@@ -219,7 +219,7 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     assert_eq!(
         log.run_retention(forget_agents(&[1])),
         0,
-        "it is marked as disconnected once"
+        "a later check does not restart the retention period"
     );
     log.time_ms += 1;
     assert_eq!(log.run_retention(forget_agents(&[1])), 1);
@@ -298,7 +298,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
     });
     assert!(
         Fleet::load(rows) == Ok(log.fleet.clone()),
-        "its rows are complete"
+        "the fleet can be reloaded from its rows"
     );
     // Version numbers are never reused.
     create_large_version(&mut log, "edge", 900, 1);

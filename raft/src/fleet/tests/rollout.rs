@@ -198,7 +198,7 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     assert!(group(&log).assignment.is_none());
 }
 
-/// An agent without a configuration has no working one to lose, so it does not wait for the rollout.
+/// An agent without a configuration has nothing that a bad version could break, so it does not wait for its batch.
 #[test]
 fn agents_without_a_configuration_get_the_first_version_immediately() {
     let mut log = Log::with_node();
@@ -232,7 +232,7 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
     assert_eq!(
         desired_versions(&log),
         [Some(1); 4],
-        "this only applies to the first version"
+        "only the first version skips the rollout"
     );
 }
 

@@ -137,7 +137,7 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
 }
 
 #[test]
-fn a_successor_ends_a_settled_rollout_as_succeeded_if_all_agents_have_confirmed() {
+fn a_superseded_rollout_counts_as_succeeded_if_it_settled_and_all_agents_confirmed() {
     for (pace, confirmed, expected) in [
         (Pace::AllAtOnce, 4, RolloutState::Succeeded),
         (Pace::AllAtOnce, 3, RolloutState::Replaced),
@@ -186,7 +186,7 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     assert_eq!(newest(&log).state, RolloutState::Running);
     assert!(
         newest(&log).id > record.id,
-        "a new offer starts another rollout"
+        "lifting the quarantine starts a new rollout"
     );
 }
 

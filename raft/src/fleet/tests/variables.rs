@@ -17,8 +17,8 @@ fn values(value: u8) -> Variables {
     Variables::from([("site".into(), value.to_string().into())])
 }
 
-/// Returns the assignment of a version whose hash is its number. The rendered hash is `10 * value + version`, so the
-/// value 0 leaves the hash unchanged.
+/// Builds the change that assigns `version`, whose hash is its number. The rendered hash is
+/// `10 * value + version`, so the value 0 leaves the hash unchanged.
 fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
     let group = PutGroup {
         name: "prod".into(),

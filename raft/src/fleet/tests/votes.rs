@@ -1,7 +1,8 @@
 //! Tests which failures count toward the quarantine of a version. Each failure that counts is a *vote*.
 //!
-//! A *guest* is in a group only because of labels that it reports itself, while the other members have them from their
-//! enrollment token. All guests of one token share one vote, so they cannot quarantine a working version on their own.
+//! A *guest* is in a group only because of labels that it reports itself, while the other members get those labels
+//! from their enrollment token. All guests of one token share one vote, so they cannot quarantine a working version on
+//! their own.
 
 use super::*;
 use crate::fleet::SAFETY_LEVEL;

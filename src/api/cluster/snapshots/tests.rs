@@ -148,7 +148,7 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
     response.problem(422, "validation_failed");
 }
 
-/// A stalled client must not occupy a snapshot or a thread forever.
+/// A stalled client must not keep a snapshot in memory or block a thread forever.
 #[tokio::test]
 async fn stalled_download_is_aborted() {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);

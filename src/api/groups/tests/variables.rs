@@ -131,8 +131,8 @@ async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
         "prod",
         json!({"configuration": {"name": "edge"}}),
     ));
-    // Poll the request once. It is almost always still pending, because another thread checks the files. The test also
-    // accepts a request that has finished before the third version is created.
+    // Poll the request once. It is almost always pending afterwards, because another thread checks the files. The test
+    // also passes if the request finishes before the third version is created.
     let early_response = assigning.as_mut().now_or_never();
     app.version("edge", "third: ${ampora:site}").await;
     let group = match early_response {

@@ -24,7 +24,7 @@ async fn dns_rebinding_is_rejected() {
 }
 
 #[tokio::test]
-async fn metrics_may_need_a_token_and_probes_never_do() {
+async fn requiring_a_token_for_metrics_leaves_probes_public() {
     let app = TestApp::with(Settings {
         metrics_need_token: true,
         ..Settings::default()
@@ -73,7 +73,7 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
         let line = format!("ampora_admin_refused_total{{reason=\"{reason}\"}} 1\n");
         assert!(metrics.contains(&line), "{metrics}");
     }
-    // Together with the three refusals above, this makes 22.
+    // Add 19 refusals to the three above, for a total of 22.
     for _ in 0..19 {
         request().role("viewer").send().await;
     }

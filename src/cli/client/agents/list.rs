@@ -71,7 +71,7 @@ pub(super) fn health(agent: &Value) -> String {
     }
 }
 
-/// Formats the configuration status, with the reason for a mismatch if that adds information.
+/// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
 pub(super) fn config(agent: &Value) -> String {
     let status = cell(agent, "/config/status");
     let desired = version(agent, "/config/desired");

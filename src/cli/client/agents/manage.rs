@@ -23,7 +23,7 @@ pub struct LabelArgs {
     /// Only show whether the agent would get a different configuration
     #[arg(long)]
     dry_run: bool,
-    /// Refuse when more agents than this would change: 0 or 1
+    /// Fail if the configuration of more than this many agents (0 or 1) would change
     #[arg(long, value_name = "N")]
     max_affected: Option<u32>,
 }
@@ -144,7 +144,7 @@ pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result
     let uid = args.agent.uid(context).await?;
     let call = Call::new(Method::DELETE, &["agents", &uid]);
     context.client.call(call).await?;
-    // The response has no body, so JSON and YAML print nothing.
+    // The response has no body, so there is nothing to print as JSON or YAML.
     if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{RenderOptions, cell, escape_lines, items, text_at};
 use crate::cli::client::{CommandContext, enrollment};
 
-/// The longest lifetime of an enrollment token that operators may create.
+/// The lifetime of the new enrollment token. It is the maximum that the operator role may request.
 const TTL_SECONDS: u64 = 86_400;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

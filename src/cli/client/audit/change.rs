@@ -11,7 +11,7 @@ const HASH_CHARS: usize = 12;
 
 /// Summarizes the difference between the states before and after a change.
 pub(super) fn summarize(record: &Value) -> String {
-    // The record of a quarantine has the group and the reason side by side in its `after` state.
+    // In the record of a quarantine, `after` has two fields: `group` and `reason`.
     if let Some(version) = record.pointer("/after/group/assignment")
         && let Some((_, version)) = format_field("assignment", version)
         && let Some(reason) = text_at(record, "/after/reason")

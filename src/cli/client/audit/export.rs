@@ -50,7 +50,7 @@ pub(super) async fn run(
 /// Verifies a chain of records, newest first.
 #[derive(Debug, Default)]
 struct ChainVerifier {
-    /// The sequence number of the record that was checked last, and the hash that it expects its predecessor to have.
+    /// The `seq` and `previous` fields of the last checked record. `previous` must equal the hash of record `seq - 1`.
     newer_record: Option<(u64, [u8; 32])>,
     errors: Vec<String>,
     error_count: usize,

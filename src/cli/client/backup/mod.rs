@@ -65,7 +65,7 @@ pub struct BackupFileArgs {
     file: PathBuf,
 }
 
-/// Runs the subcommands that need a node.
+/// Runs the subcommands that need a running node.
 pub(super) async fn run(context: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Save(args) => save::run(context, &args).await,
@@ -73,7 +73,7 @@ pub(super) async fn run(context: &CommandContext, command: BackupCommand) -> Res
     }
 }
 
-/// Runs the subcommands that need no node. Returns `None` for the others.
+/// Runs the subcommands that do not need a running node. Returns `None` for the others.
 pub(super) fn run_offline(
     command: &BackupCommand,
     source: &SourceArgs,

@@ -24,7 +24,7 @@ use crate::clock::SystemClock;
 use crate::node::recover::StoppedNode;
 use crate::{config, entropy};
 
-/// Maximum number of attempts if the snapshot disappears or the download is interrupted.
+/// Maximum number of download attempts. A download is retried if it is interrupted or the snapshot no longer exists.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// Update interval of the spinner.

@@ -1,6 +1,6 @@
 //! `ampora cluster recover`: turns a stopped member into a single-node cluster, and reports the data that may be lost.
 //!
-//! The member is called the survivor. Its new cluster gets a new lineage, the random ID that identifies a cluster.
+//! The stopped member is called the survivor. The recovered cluster gets a new lineage (a random cluster ID).
 
 use ampora_raft::time::Clock;
 use serde_json::{Value, json};

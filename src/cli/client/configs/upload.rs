@@ -12,7 +12,8 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Body;
 use crate::collector;
 
-/// Maximum size of an uploaded file. It is above the node's limit, so that users normally see the node's error.
+/// Maximum size of an uploaded file. It exceeds the node's limit, so that oversized files are normally rejected by
+/// the node, with the node's error message.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Builds the request body that creates a version from `files`.

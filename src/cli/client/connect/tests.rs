@@ -160,7 +160,7 @@ fn data_dir_without_a_running_node_is_an_error() {
 }
 
 #[test]
-fn trust_comes_from_the_ca_file_or_the_local_node() {
+fn server_is_verified_with_the_ca_file_or_the_local_certificate() {
     let dir = data_dir_with_token();
     let node_json = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
     std::fs::write(dir.path().join("node.json"), node_json).unwrap();

@@ -16,7 +16,7 @@ use crate::simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
 
 const COLLECTOR_YAML: &str = include_str!("collector.yaml");
 
-/// The simulated agents: their labels `role`, `env` and `region`, their number and their behavior.
+/// The sets of simulated agents. Each has the labels `role`, `env` and `region`, an agent count and a behavior.
 const AGENTS: [(&str, &str, &str, usize, Profile); 7] = [
     ("node", "prod", "eu-west", 64, Profile::Idle),
     ("node", "prod", "us-east", 48, Profile::Idle),

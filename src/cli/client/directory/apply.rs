@@ -20,7 +20,8 @@ use crate::cli::client::problem::FieldError;
 use crate::cli::client::text::{cell, counted, escape, items, number};
 use crate::cli::{CliError, print};
 
-/// The node's request size limit. The node aborts a larger upload, so the client would not see the error response.
+/// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
+/// can read the error response.
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Arguments of `apply`.
@@ -107,7 +108,7 @@ pub(in crate::cli::client) async fn run(
     let call = call
         .with("max_affected", args.max_affected)
         .body(Body::Json(body));
-    // The error may come from a retry, so an earlier attempt may have applied part of the plan.
+    // The failed request may have been a retry, and an earlier attempt may have applied part of the plan.
     let result =
         context.client.get(call).await.inspect_err(|_| {
             print_note("the plan was not completed: --dry-run shows what remains")

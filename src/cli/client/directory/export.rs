@@ -1,4 +1,5 @@
-//! `ampora export`: writes the groups and the newest versions as a directory for `ampora apply`.
+//! `ampora export`: writes all groups and the newest version of each configuration to a directory for
+//! `ampora apply`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -15,8 +15,8 @@ use crate::collector::yaml::{self, SyntaxError};
 /// YAML aliases.
 const FILE_BYTES_MAX: usize = 32 * 1024;
 
-/// The definition of a group. The client decodes it rather than the node, so that errors have a line number, and so
-/// that values such as `1.10` keep their spelling.
+/// The definition of a group. The YAML is parsed on the client, so that errors have a line number and values such as
+/// `1.10` are kept as written.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupFile {
@@ -35,7 +35,7 @@ pub(super) struct GroupFile {
     allow_missing: Option<bool>,
 }
 
-/// The configuration version that a group assigns. Without a number, it is the newest version.
+/// The configuration version that a group assigns. If `version` is omitted, the newest version is used.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a map such as {name: edge}")]
 struct AssignedVersion {
@@ -48,7 +48,7 @@ fn slow_start() -> String {
     "slow-start".to_owned()
 }
 
-/// Reads a small YAML file. `what` names its content in errors.
+/// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
 pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(
     path: &Path,
     what: &str,
@@ -84,7 +84,7 @@ impl GroupFile {
     }
 }
 
-/// Returns the line and column of the first key with this name, or the start of the file.
+/// Returns the line and column of the first key named `field`, or `(1, 1)` if there is none.
 pub(super) fn position(path: &Path, field: &str) -> (u64, u64) {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let found = (1..).zip(text.lines()).find_map(|(number, line)| {

@@ -16,9 +16,9 @@ use crate::cli::client::error::ClientError;
 pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";
 
-/// In a configuration's folder, the file with this stem (such as `_.yaml`) is sent to agents without a name.
+/// In a configuration's folder, the file with this stem (such as `_.yaml`) is sent to agents as an unnamed file.
 pub(super) const UNNAMED: &str = "_";
-/// The extensions that a file without a name may have on disk.
+/// The extensions under which an unnamed file may be stored on disk.
 pub(super) const EXTENSIONS: [&str; 5] = ["yaml", "yml", "json", "txt", "bin"];
 const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
@@ -35,7 +35,7 @@ pub(super) struct Layout {
     pub(super) groups: Paths,
 }
 
-/// The file or folder of a configuration, and its files.
+/// The paths of one configuration: `path` is its single file or its folder, and `files` lists every file in it.
 #[derive(Debug)]
 pub(super) struct ConfigurationPaths {
     pub(super) path: PathBuf,
@@ -186,7 +186,7 @@ fn list_entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
 /// Rejects symlinks that leave `root`, which could make a CI job upload or overwrite other files on its host.
 fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
     let target = path.canonicalize().map_err(read_error(path))?;
-    // A checkout can have credentials in `.git`.
+    // Treat `.git` as outside of `root`, because it may contain credentials.
     if !target
         .strip_prefix(root)
         .is_ok_and(|inside| !inside.starts_with(".git"))

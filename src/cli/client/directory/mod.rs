@@ -13,7 +13,7 @@ use std::path::Path;
 use super::error::ClientError;
 use super::text::escape;
 
-/// Formats a message about a file as compilers do, so that editors and CI systems can link it.
+/// Formats a message as `path:line:column: message`, so that editors and CI systems can link to the position.
 fn located(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {
     let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
     escape(&format!("{}{position}: {message}", path.display())).into_owned()

@@ -104,7 +104,7 @@ fn warnings_come_last() {
 }
 
 #[test]
-fn settled_version_is_named_while_a_change_is_in_progress() {
+fn details_show_both_versions_during_a_rollout() {
     let mut rolling_out = group();
     rolling_out["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     rolling_out["configuration"] = rolling_out["next"].clone();

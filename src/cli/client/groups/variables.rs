@@ -26,8 +26,8 @@ impl VariableArgs {
         self.var.is_empty() && self.unset_var.is_empty()
     }
 
-    /// Applies the changes to the group's variables and adds the result to `body`. Returns the revision that the
-    /// request must expect, so that it does not undo a concurrent change.
+    /// Applies the changes to the group's variables and adds the result to `body`. Returns the revision to use as a
+    /// precondition, so that the request cannot overwrite a concurrent change.
     pub(super) fn merge_into(&self, body: &mut Value, group: Option<&Value>) -> Option<u64> {
         if self.is_empty() {
             return None;

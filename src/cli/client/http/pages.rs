@@ -8,12 +8,14 @@ use super::{Call, Client, ClientError};
 /// The largest page size that the REST API allows.
 const PAGE_ITEMS: u32 = 1000;
 
-/// Maximum number of pages per list. Without this limit, another cluster could return continuation tokens forever.
+/// Maximum number of pages per list. Without this limit, a remote region could return continuation tokens forever.
 const PAGES_MAX: usize = 10_000;
 
 impl Client {
-    /// Fetches one page. If a later page (`is_continued`) ends the list while a region has not responded, retries it so
-    /// that the list is not cut short.
+    /// Fetches one page. `is_continued` is true for every page but the first.
+    ///
+    /// If such a page has no continuation token and reports that a region did not respond, it is requested again, so
+    /// that the list is not truncated.
     async fn fetch_page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
         for _ in 0..super::RETRIES_MAX {
             let page = self.get(call.clone()).await?;
@@ -24,8 +26,8 @@ impl Client {
         self.get(call).await
     }
 
-    /// Fetches up to `limit` items of a list. Returns the last response with the items of all pages
-    /// in `field`; its `continue` token points to the rest.
+    /// Fetches up to `limit` items of a list. Returns the last response, with `field` replaced by the items of all
+    /// pages. Its `continue` token points to the remaining items.
     pub(in crate::cli::client) async fn pages(
         &self,
         call: Call<'_>,

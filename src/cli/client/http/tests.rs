@@ -46,13 +46,13 @@ impl ScriptedServer {
 
     fn client(&self, token: TokenLookup) -> Client {
         let url = self.url.clone();
-        let connection = ClientSettings {
+        let settings = ClientSettings {
             url,
             token,
             trust: trust::ServerTrust::System,
             identity: None,
         };
-        Client::new(connection).unwrap()
+        Client::new(settings).unwrap()
     }
 
     /// Returns the value of a header in each recorded request.

@@ -46,8 +46,8 @@ impl CommandContext {
         &mut self,
         region: String,
     ) -> Result<(), CliError> {
-        // Check that the node supports regions. An older node would ignore the region in some calls and change its own
-        // cluster instead.
+        // Check that the node supports regions. An older node would ignore the region in some calls and apply the
+        // change to its own cluster.
         self.client.get(Call::get(&["regions"])).await?;
         self.client.region = Some(if region == "all" {
             "*".to_owned()
@@ -68,7 +68,7 @@ pub(in crate::cli::client) fn missing_regions_text(response: &Value) -> String {
     lines.collect()
 }
 
-/// Formats the rows of a list. With `--region`, it adds the cluster of each row and names missing regions.
+/// Formats the rows of a list. With `--region`, adds a cluster column and lists the regions that did not respond.
 pub(in crate::cli::client) fn list_table(
     list: &Value,
     head: &[&str],

@@ -197,7 +197,7 @@ fn downtime_counts_toward_deadlines() {
 }
 
 #[test]
-fn an_unreadable_record_is_as_old_as_its_successors() {
+fn an_unreadable_record_expires_when_a_later_record_does() {
     let record = |deadline_ms| {
         let record = AuditRecord {
             seq: 1,

@@ -34,7 +34,7 @@ pub(crate) async fn perform(lease: LeaseGuard, rules: RetentionRules, exported: 
     }
 }
 
-/// Scans the whole fleet once. A failed proposal ends the pass, and the next one starts over.
+/// Scans the whole fleet once. A failed proposal ends the pass, and the next pass starts over.
 async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
     let consensus = &lease.server().consensus;
     planner.begin();

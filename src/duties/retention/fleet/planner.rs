@@ -20,7 +20,7 @@ const AGENT_RETENTION_DEFAULT_MS: u64 = 604_800_000;
 /// The maximum retention of bare agents, which have neither a configuration nor a label: one day.
 const BARE_AGENT_RETENTION_MAX_MS: u64 = 86_400_000;
 
-/// The time, in addition to the liveness TTL, that the agents of a dead node get to reconnect.
+/// How long the agents of a dead node may take to reconnect, in addition to the liveness TTL.
 const RECONNECT_GRACE_MS: u64 = 30_000;
 
 /// The minimum retention of an upload that no version uses.
@@ -54,7 +54,7 @@ impl RetentionRules {
         }
     }
 
-    /// The time that the agents of a dead node have to reconnect.
+    /// Returns how long the agents of a dead node may take to reconnect.
     fn reconnect_grace_ms(self) -> u64 {
         self.ttl_ms.saturating_add(RECONNECT_GRACE_MS)
     }
@@ -104,7 +104,7 @@ pub(super) struct RetentionPlanner {
     stage: PassStage,
     /// A proposal to repeat because it reached the row limit of an entry.
     repeat: Option<Retention>,
-    /// A fleet time and the log index at that time. Uploads up to that index are at least that old.
+    /// A fleet time and the log index at that time. All uploads up to that index were made by that time.
     uploads: Option<(u64, u64)>,
 }
 
@@ -133,8 +133,7 @@ impl RetentionPlanner {
         self.repeat = more.then_some(removal);
     }
 
-    /// Counts the finished deliveries that a proposal removed before they were known to be
-    /// exported.
+    /// Counts the finished deliveries that a proposal removed although their export had not been confirmed.
     pub(super) fn unexported_removals(
         &self,
         before: &Fleet,

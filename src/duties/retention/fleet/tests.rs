@@ -213,7 +213,7 @@ fn abandoned_uids_are_forgotten() {
     assert_eq!(fixture.fleet.agent_records_len(), 1);
     assert!(
         fixture.fleet.agent_record(uid(10_000)).is_some(),
-        "the connected agent"
+        "the connected agent should be kept"
     );
     assert!(fixture.entries < 100, "{} entries", fixture.entries);
 }
@@ -236,9 +236,9 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
     fixture.connect(3);
     // The grace period is 40 s: the liveness TTL of 10 s plus 30 s.
     fixture.run_for(40_000, 1_000);
-    assert_eq!(fixture.entries, 0, "an agent may return to its node");
+    assert_eq!(fixture.entries, 0, "the grace period should not be over");
     fixture.run_for(1_000, 1_000);
-    assert_eq!(fixture.entries, 1, "the agent did not return");
+    assert_eq!(fixture.entries, 1, "the grace period should be over");
     fixture.run_for(DAY_MS - MINUTE_MS, MINUTE_MS);
     assert_eq!(fixture.fleet.agent_records_len(), 3);
     fixture.run_for(2 * MINUTE_MS, MINUTE_MS);
@@ -302,7 +302,7 @@ fn the_number_of_versions_is_bounded() {
     assert_eq!(
         bodies.count(),
         2 * VERSIONS_KEPT,
-        "bodies of the remaining versions"
+        "only the bodies of the retained versions should remain"
     );
 }
 
@@ -330,7 +330,7 @@ fn finished_dispatches_and_keys_are_removed() {
             .filter(|key| key.to_bytes()[0] == kind)
             .count()
     };
-    assert_eq!(count(&fixture, 8), dispatches, "with their deliveries");
+    assert_eq!(count(&fixture, 8), dispatches, "one delivery per dispatch");
     let keys = count(&fixture, 10);
     assert!((per_day..=per_day + 8).contains(&keys), "{keys}");
     fixture.run_for(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);

@@ -25,12 +25,12 @@ pub(crate) struct StagedInput<'a> {
     pub(crate) plan: &'a StagedPlan,
     pub(crate) census: &'a StageCensus,
     pub(crate) rules: RolloutRules,
-    /// Fleet time since which the current stage has made offers and been observed by this duty.
+    /// Fleet time at which the current stage began to make offers or this duty started, whichever is later.
     pub(crate) since_ms: u64,
     /// Fleet time.
     pub(crate) now_ms: u64,
     pub(crate) wall_ms: u64,
-    /// Wall time at which offers last began or continued.
+    /// Wall time at which offers last started or resumed.
     pub(crate) offering_since_ms: u64,
 }
 
@@ -113,7 +113,7 @@ fn open_next(input: &StagedInput<'_>) -> Decision {
     let Some(stage) = input.plan.stages.get(index) else {
         return Decision::Move(RolloutMove::Settle);
     };
-    // A percentage of an empty group would stay empty when agents arrive.
+    // Wait for members: a percentage stage opened in an empty group would not cover agents that arrive later.
     if input.census.coverage.is_empty() {
         return wait(None, false);
     }
@@ -137,7 +137,7 @@ fn await_results(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
     if current.outstanding > 0 && input.now_ms <= deadline_ms {
         return wait(Some(deadline_ms.saturating_add(1)), false);
     }
-    // Earlier stages may have taken all agents, or left only disconnected ones for the last stage.
+    // Earlier stages may have covered all agents, or left only disconnected ones for the last stage.
     let is_last = earlier.len() + 1 == input.plan.stages.len();
     let is_empty = current.members == 0 || is_last && current.tally.agents == 0;
     if current.running > 0 || is_empty && earlier.iter().any(|stage| stage.running > 0) {

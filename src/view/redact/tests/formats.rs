@@ -63,7 +63,7 @@ const DOCUMENTS_WITH_SECRET: &[&str] = &[
 ];
 
 #[test]
-fn secrets_in_other_syntaxes_are_redacted_and_copies_are_recognized() {
+fn secrets_in_other_syntaxes_are_redacted_and_copied_placeholders_are_detected() {
     for document in DOCUMENTS_WITH_SECRET {
         let redacted = body(document.as_bytes());
         assert!(!redacted.contains("S3CRETx9"), "{redacted}");
@@ -104,7 +104,7 @@ fn json_keys_arguments_and_nested_attributes_are_redacted() {
 }
 
 #[test]
-fn aliases_do_not_multiply_edits() {
+fn a_value_with_many_aliases_is_redacted_only_once() {
     let document = format!(
         "a: &a [{}]\ntokens: [{}]",
         "x, ".repeat(100),

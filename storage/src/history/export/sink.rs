@@ -42,9 +42,9 @@ pub struct Batch<'a> {
 
 /// A destination for history, which stores two cursors for each stream.
 ///
-/// Both write functions lock the cursor of the stream and compare it first:
+/// Both write functions first lock the cursor of the stream and compare it with the batch:
 /// - If it equals `from`, everything is written and the cursor becomes `upto`.
-/// - If it is larger than `from` (the response to an earlier batch was lost), events up to it are skipped, the others
+/// - If it is larger than `from` (the response to an earlier batch was lost), only the events after the cursor
 ///   are written, and the cursor becomes `upto` unless it is larger already.
 /// - If it is smaller than `from` (the sink was reset to an older state), nothing is written.
 ///
@@ -62,8 +62,9 @@ pub trait Sink: Send + Sync {
     /// Fails if the sink does not respond. The batch may have been written.
     fn write_events<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>>;
 
-    /// Updates the latest state of agents where the batch has newer events, by fence, then time. An event of equal
-    /// rank replaces the stored one. Returns the cursor of the latest state.
+    /// Updates the latest state of each agent for which the batch has newer events. Returns the cursor of that state.
+    ///
+    /// Events are compared by fence, then time. On a tie, the event in the batch replaces the stored one.
     ///
     /// # Errors
     /// Fails if the sink does not respond. The batch may have been written.

@@ -23,7 +23,7 @@ const HALVINGS_MAX: u32 = 6;
 pub struct ExportLimits {
     /// Maximum number of events in a batch.
     pub events: usize,
-    /// Maximum bytes of the events and documents in a batch. One event may exceed it.
+    /// Maximum bytes of the events and documents in a batch. A batch with a single event may be larger.
     pub bytes: usize,
     /// Number of events that are merged into one write of the latest state.
     pub latest_events: u64,
@@ -73,7 +73,7 @@ pub struct Exporter {
     unreported_exported: u64,
     /// Events that the sink has lost and that no step has reported yet.
     unreported_lost: u64,
-    /// The last cursor of each stream. It is kept after an error.
+    /// The last known events cursor of each stream. Unlike `stream_states`, it is kept after an error.
     last_cursor: BTreeMap<StreamId, u64>,
     /// How many times the batch size is currently halved. Each failure halves it, in case the batch was too large.
     halvings: u32,
@@ -96,7 +96,7 @@ impl Exporter {
         }
     }
 
-    /// Makes the next steps write the latest state of all streams, even if few events wait for it.
+    /// Makes the next steps write the latest state of all streams, even if fewer than `latest_events` are pending.
     pub fn settle(&mut self) {
         for state in self.stream_states.values_mut() {
             state.lagging_steps = self.limits.latest_steps;
@@ -104,7 +104,7 @@ impl Exporter {
     }
 
     /// Performs the next piece of work: sends one batch of the oldest stream with flushed events, or its latest state
-    /// when enough events wait for it.
+    /// when enough events are pending.
     ///
     /// Then trims the spool up to the lower of the sink's two cursors. Reading the spool blocks for some milliseconds.
     ///
@@ -215,7 +215,7 @@ impl Exporter {
         let upto = last.seq;
         spool.mark_sending(stream.id, upto)?;
         if spool.removals() != removals {
-            // some events may have been removed after they were read; from now on they are protected
+            // events may have been removed before `mark_sending` protected them, so read the page again
             page = read()?;
             page.events.retain(|spooled| spooled.seq <= upto);
         }
@@ -244,7 +244,7 @@ impl Exporter {
         Ok(true)
     }
 
-    /// Records the cursor of a stream. If it moved back, counts the events that the spool no longer has.
+    /// Records the cursor of a stream. If it moved back, counts the events that neither the sink nor the spool has.
     fn record_cursor(&mut self, spool: &Spool, stream: Stream, cursor: u64) -> io::Result<()> {
         let Some(last_cursor) = self.last_cursor.insert(stream.id, cursor) else {
             return Ok(());

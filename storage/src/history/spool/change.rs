@@ -85,8 +85,8 @@ impl<'a> SpoolBatch<'a> {
         self.changed_refs.insert(hash, ref_count);
     }
 
-    /// Returns the maximum number of changes that an event takes: its parts, two index entries, a reference count, and
-    /// its document if that is added or removed.
+    /// Returns the maximum number of changes needed to add or remove an event: its parts, two index entries, a
+    /// reference count, and the parts of its document if that is added or removed too.
     pub(super) fn cost(bytes: usize, document: Option<usize>) -> usize {
         parts::count(bytes) + 3 + document.map_or(0, parts::count)
     }

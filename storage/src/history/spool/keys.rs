@@ -14,6 +14,7 @@
 //! c hash                                    number of events that refer to a document, and its size if it is stored
 //! n                                         approximate size and number of all events
 //! x ordinal                                 the last event that the sink has confirmed, and the last one sent to it
+//! ```
 
 use std::io;
 
@@ -97,7 +98,7 @@ pub(super) fn stream_header_key(ordinal: u32) -> Vec<u8> {
     key(STREAM_HEADERS, &[&ordinal.to_be_bytes()])
 }
 
-/// Returns the ordinal in the key of a stream header or of an export position.
+/// Returns the ordinal in the key of a stream header or of a [`SentCursor`].
 pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
     let mut reader = KeyReader {
         rest: key.get(1..).unwrap_or_default(),
@@ -193,7 +194,7 @@ pub(super) fn agent_to(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u
     out
 }
 
-/// Returns the agent and kind of an index key, as the bytes that all their keys start with.
+/// Returns the prefix of an index key that identifies the agent and kind.
 pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
     let group = key.len().checked_sub(INDEX_POSITION_BYTES);
     group.and_then(|end| key.get(..end)).ok_or_else(damaged)
@@ -309,7 +310,7 @@ impl Totals {
     }
 }
 
-/// How far a sink has stored the events of a stream.
+/// The export position of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SentCursor {
     /// The sink has all events up to here.

@@ -77,13 +77,13 @@ pub(super) struct WriteState {
     pub(super) removals: u64,
     pub(super) totals: Totals,
     pub(super) shrinking: ShrinkState,
-    /// How far the sink has stored each stream, by ordinal, as stored on disk.
+    /// The export position of each stream, by ordinal. Mirrors the cursors on disk.
     pub(super) sent: BTreeMap<u32, SentCursor>,
 }
 
 impl Spool {
-    /// Opens the spool in `kv` and starts a new stream. Its numbers start at 1 and are never reused, because a stream
-    /// ID can only be used once.
+    /// Opens the spool in `kv` and starts a new stream. The stream's event numbers start at 1 and are never reused,
+    /// because a stream ID can only be used once.
     ///
     /// # Errors
     /// Fails if the store fails, or if `stream` already exists.
@@ -108,7 +108,7 @@ impl Spool {
         let head = encode(EnvelopeKind::HistoryStream, &current)?;
         parts::put_new(&mut ops, &keys::stream_header_key(ordinal), &head)?;
         kv.batch(ops)?;
-        // events of the previous process can be read and exported, so they must not be lost afterwards
+        // Flush the previous run's events before they become readable, so that a crash cannot lose an exported event.
         kv.flush()?;
         let totals = match kv.get(keys::TOTALS)? {
             Some(totals) => Totals::read(&totals)?,
@@ -197,7 +197,7 @@ impl Spool {
             return Ok(None);
         };
         let location = keys::event_location(&key)?;
-        // also `None` if the event is removed at this moment
+        // the result is also `None` if the event is removed concurrently
         let (event, stream) = (self.event(location)?, self.stream(location.ordinal)?);
         Ok(event.zip(stream).map(|(event, stream)| Position {
             at_ms: event.at_ms,

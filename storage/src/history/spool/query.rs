@@ -1,7 +1,7 @@
 //! Reads pages of one agent's history from the spool, newest first.
 //!
-//! The index by agent and kind holds exactly the requested entries, so the cost of a page does not depend on the size
-//! of the spool.
+//! The entries that match a query are adjacent in the index by agent and kind, so the cost of a page does not depend on
+//! the size of the spool.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -70,7 +70,7 @@ impl IndexCursor {
     }
 }
 
-/// Consumes the newest entry of all kinds.
+/// Consumes and returns the newest entry across the cursors in `kinds`.
 fn next_location(
     spool: &Spool,
     kinds: &mut [IndexCursor],

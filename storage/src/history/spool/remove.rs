@@ -13,7 +13,7 @@ use crate::parts;
 /// Number of events that are removed under one lock. Appends can run between two such chunks.
 const CHUNK_EVENTS: usize = 256;
 
-/// Bytes of events that are held in memory for removal. One event may exceed it.
+/// Maximum total size of the events in a chunk. The last event may take the chunk over this limit.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The result of a removal step.
@@ -73,8 +73,8 @@ impl Spool {
         Ok(removed)
     }
 
-    /// Removes events with a wall time before `before_ms`, independent of their numbers. The work of one call is
-    /// bounded.
+    /// Removes events with a wall time before `before_ms`, regardless of their sequence numbers. The work of one call
+    /// is bounded.
     ///
     /// # Errors
     /// Fails if the store fails.
@@ -125,8 +125,9 @@ impl Spool {
         }))
     }
 
-    /// Returns the first events after `from`, up to `upto`, that `choose` selects: one chunk, or fewer if they are
-    /// large. The caller must hold the writer lock from this call until it has removed them.
+    /// Returns the oldest events in `from..=upto` that `choose` selects: at most `limit`, or fewer if they are large.
+    ///
+    /// The caller must hold the writer lock from this call until it has removed them.
     pub(super) fn select_oldest(
         &self,
         from: EventLocation,

@@ -16,10 +16,12 @@ use crate::kv::Op;
 /// Selects the events to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShrinkPolicy {
-    /// Keeps the last event of each agent and kind (by fence, then time), unless the spool is still too large then.
-    /// Suits a queue to a sink, because the latest state in the sink stays correct.
+    /// Keeps the last event of each agent and kind (by fence, then time). If the spool is still too large, removes
+    /// the oldest events.
+    ///
+    /// Use this when the spool is exported, because collapsing keeps the latest state in the sink correct.
     Collapse,
-    /// Removes the oldest events first. Suits a history that users read.
+    /// Removes the oldest events first. Use this when the spool is the only store of history.
     Oldest,
 }
 
@@ -139,7 +141,7 @@ impl Spool {
     }
 
     /// Does nothing if the spool has at most `cap` bytes. Otherwise performs a bounded step towards 7/8 of `cap`. The
-    /// reported result is durable.
+    /// removals are flushed before the function returns.
     ///
     /// # Errors
     /// Fails if the store fails. Some events may have been removed then.
@@ -169,7 +171,7 @@ impl Spool {
                     let removed = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
                     shrunk.exported += removed.exported;
                     shrunk.dropped += removed.lost;
-                    // no event is left that may be removed
+                    // `drop_oldest` leaves the state at `Idle` if no removable event is left
                     shrunk.more = !matches!(writer.shrinking, ShrinkState::Idle);
                     if !shrunk.more {
                         break;

@@ -1,4 +1,4 @@
-//! A sample of audit records.
+//! A sample audit record.
 
 use super::{Arc, AuditRecord};
 

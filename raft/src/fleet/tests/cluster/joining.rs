@@ -332,7 +332,7 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
     assert_eq!(
         log.fleet.meta().feature_level,
         1,
-        "the first level of a log never changes"
+        "a new log always starts at level 1"
     );
     let old = Peer {
         level: 1,
@@ -446,7 +446,7 @@ fn a_restore_creates_a_single_node_cluster() {
     ] {
         assert!(
             applied.dirty.contains(&key),
-            "{key:?} is not removed from disk"
+            "{key:?} should be removed from disk"
         );
     }
     log.register(NODE);

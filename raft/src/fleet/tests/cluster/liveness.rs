@@ -28,7 +28,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     assert_eq!(
         applied.dirty.len(),
         3,
-        "only the metadata, the node and its liveness change, and no agent does"
+        "only the rows of the metadata, the node and its liveness should change"
     );
     let lost = log
         .fleet
@@ -146,11 +146,11 @@ fn a_draining_node_has_no_deadline_before_the_first_tick() {
     log.at(10 * TTL);
     log.register(SECOND);
     log.tick(&[]);
-    assert!(log.is_live(NODE), "its first deadline has just started");
+    assert!(log.is_live(NODE), "its first lease has only just begun");
     assert!(log.fleet.is_draining(NODE));
 }
 
-/// If one entry has too few rows for all dead nodes, several entries mark them.
+/// If marking all expired nodes as dead would exceed the row limit of one entry, later ticks mark the rest.
 #[test]
 fn many_dead_nodes_are_marked_in_several_entries() {
     let mut log = Log::default();

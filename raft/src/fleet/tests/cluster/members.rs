@@ -117,7 +117,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     assert_eq!(
         audit_record(&log.apply(transfer(Some(NODE)))),
         None,
-        "it is the leader already"
+        "a transfer to the current leader is not audited"
     );
 }
 

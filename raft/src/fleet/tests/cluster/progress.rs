@@ -19,14 +19,14 @@ fn progress(confirmed: &[(u64, u64)]) -> Proposal {
 }
 
 #[test]
-fn confirmed_indices_grow_until_a_member_restarts_or_is_removed() {
+fn confirmed_indices_grow_until_a_member_is_reset_or_removed() {
     let mut log = Log::with_token(9, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     log.register(SECOND);
     assert_eq!(
         progress(&[]).level(),
         SAFETY_LEVEL,
-        "it requires this level"
+        "`NoteProgress` requires this feature level"
     );
     let applied = log.apply(progress(&[(2, 3), (7, 3)]));
     assert_eq!(applied.outcome, Outcome::Done);

@@ -15,7 +15,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(token.redeemed.len() <= token.uses as usize);
         let old = before.join_tokens().find(|old| old.id == token.id);
         let old = old.map_or(0, |old| old.redeemed.len());
-        assert!(token.redeemed.len() <= old + 1, "a join counts once");
+        assert!(token.redeemed.len() <= old + 1, "one join per entry");
     }
     for id in &before.cluster_head().removed {
         assert!(after.is_removed(*id), "the id of node {id} was reused");

@@ -7,7 +7,7 @@ use crate::proposal::ForgetFailures;
 use crate::rows::Row;
 
 #[test]
-fn the_entry_with_the_last_failure_quarantines_the_version() {
+fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
@@ -74,10 +74,10 @@ fn count_step(unhealthy: &[u64], members: u32) -> RolloutMove {
     }
 }
 
-/// A health report alone does not count as a failure. The background task `rollout` proposes the agents that stay
-/// unhealthy.
+/// A health report alone does not count as a failure. Agents that stay unhealthy count once the background task
+/// `rollout` lists them in a `Count` step.
 #[test]
-fn proposed_unhealthy_agents_count_as_failures() {
+fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
@@ -105,7 +105,7 @@ fn proposed_unhealthy_agents_count_as_failures() {
     assert!(reason.contains("exited"), "{reason}");
 }
 
-/// Rebooting hosts must not revert a version that all agents run.
+/// A few hosts that reboot must not cause the rollback of a version that all agents run.
 #[test]
 fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
     for pace in [Pace::AllAtOnce, Pace::SlowStart] {
@@ -204,12 +204,12 @@ fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     assert_eq!(failed_hash(&log), Some(hash(2)));
     send_health(&mut log, 1, true);
-    assert_eq!(failed_hash(&log), None, "the agent is healthy with it");
+    assert_eq!(failed_hash(&log), None, "good health clears the failure");
     send_health(&mut log, 1, false);
     assert_eq!(failed_hash(&log), None, "bad health alone is not a failure");
 }
 
-/// The agent returned from a version that it was applying, without reporting a failure.
+/// The agent starts to apply a version, then falls back to the previous one without reporting a failure.
 #[test]
 fn an_agent_that_returns_to_the_previous_version_has_failed() {
     let record_offer = |log: &mut Log, version: u8| {
@@ -246,7 +246,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
 }
 
 #[test]
-fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
+fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
     let mut log = settled();
     let rejected = Outcome::Rejected(Rejection::NothingQuarantined("g".into()));
     assert_eq!(log.outcome(lift()), rejected);
@@ -256,7 +256,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     }
     let before = group(&log).revision;
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
-    assert!(group(&log).revision > before, "an operator changed it");
+    assert!(group(&log).revision > before, "a lift changes the revision");
     assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
     let (_, _, candidate) = log
         .fleet

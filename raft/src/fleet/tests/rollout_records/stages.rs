@@ -141,7 +141,7 @@ fn one_failure_rolls_back_a_small_stage_and_later_failures_are_recorded() {
 }
 
 #[test]
-fn a_gate_that_pauses_counts_from_zero_after_resuming() {
+fn resuming_resets_the_counters_of_a_gate_that_paused_the_rollout() {
     let mut log = log_in_canary_stage(GateAction::Pause);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
@@ -258,7 +258,7 @@ fn a_revert_during_a_rollback_changes_nothing() {
 }
 
 #[test]
-fn a_stage_reopens_once_plus_once_per_pause_unless_an_operator_ended_it() {
+fn a_stage_can_reopen_once_and_again_after_each_pause_until_an_operator_ends_it() {
     let reopens = |log: &mut Log| {
         log.outcome(step(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
     };

@@ -138,7 +138,7 @@ fn the_soak_time_waits_for_the_agents_of_a_dead_node() {
 }
 
 #[test]
-fn agents_that_were_held_back_answer_before_the_rollout_continues() {
+fn the_rollout_waits_for_agents_that_were_held_back() {
     for state in [StageState::Soaking { since_at_ms: 0 }, CLOSED] {
         let mut fixture = TestRollout::new(&[CLOSED, CLOSED, state]);
         fixture.census.stages[2].outstanding = 1;
@@ -165,7 +165,7 @@ fn a_stage_reopens_only_if_some_of_its_agents_are_held_back() {
             let mut fixture = TestRollout::new(&[state]);
             fixture.census.stages[0].unsent = unsent;
             fixture.record.stages[0].may_reopen = may_reopen;
-            assert_ne!(fixture.plan_at(1_000), reopen, "offers continue");
+            assert_ne!(fixture.plan_at(1_000), reopen, "offers are not stopped");
             fixture.record.held_until_ms = Some(1_000);
             assert_eq!(fixture.plan_at(400) == reopen, expected);
             (fixture.record.held_until_ms, fixture.record.state) = (None, RolloutState::Paused);
