@@ -68,8 +68,8 @@ fn shorten_line(text: &str, bytes_max: usize) -> String {
         return text.to_owned();
     }
     let available = bytes_max.saturating_sub(CUT.len() + 2);
-    let head = &text[..end_before(text, available / 2)];
-    let tail = &text[start_after(text, text.len() - (available - available / 2))..];
+    let head = &text[..head_end(text, available / 2)];
+    let tail = &text[tail_start(text, text.len() - (available - available / 2))..];
     let mut short = format!("{} {CUT} {}", head.trim_end(), tail.trim_start());
     short.truncate(short.floor_char_boundary(bytes_max));
     short
@@ -77,7 +77,7 @@ fn shorten_line(text: &str, bytes_max: usize) -> String {
 
 /// Returns the last position up to `at` where the first part of a shortened line may end. Prefers a nearby word
 /// boundary.
-fn end_before(text: &str, at: usize) -> usize {
+fn head_end(text: &str, at: usize) -> usize {
     let mut at = text.floor_char_boundary(at);
     while let Some(start) = escape_around(text, at) {
         at = start;
@@ -90,7 +90,7 @@ fn end_before(text: &str, at: usize) -> usize {
 
 /// Returns the first position at or after `at` where the last part of a shortened line may start. Prefers a nearby word
 /// boundary.
-fn start_after(text: &str, at: usize) -> usize {
+fn tail_start(text: &str, at: usize) -> usize {
     let mut at = text.ceil_char_boundary(at);
     while let Some(start) = escape_around(text, at) {
         at = text.ceil_char_boundary(start + escape_len(&text.as_bytes()[start..]));

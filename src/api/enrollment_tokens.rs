@@ -256,7 +256,7 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
 }
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> EnrollmentTokenBody {
-    let used = view.fleet.enrolled_len(&token.id);
+    let used = view.fleet.enrolled_agent_count(&token.id);
     let state = if token
         .expires_at_ms
         .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms))

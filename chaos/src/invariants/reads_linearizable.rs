@@ -6,7 +6,7 @@
 //! for such an order. Here, a history is linearizable exactly if all responses match the given order:
 //! 1. A revision has only one value.
 //! 2. A successful write directly follows the revision that it expected.
-//! 3. If call B starts after call A ends, B is not ordered before A. If B is a write, it is ordered after A.
+//! 3. If call B starts after call A ends, B's revision is at least A's. If B is a successful write, it is greater.
 //!
 //! A write without a response counts only if another call observes its value. It does not constrain the order.
 
@@ -35,9 +35,9 @@ pub struct Call {
     pub register: u64,
     /// The operation.
     pub op: Op,
-    /// True time of the start.
+    /// When the call began, on the simulator's global clock.
     pub began_us: u64,
-    /// True time of the end.
+    /// When the call ended, on the simulator's global clock.
     pub ended_us: u64,
     /// The revision that was read or written, or 0 if there was none.
     pub revision: u64,

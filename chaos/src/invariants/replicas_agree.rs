@@ -1,10 +1,10 @@
 //! The invariant `replicas_agree`: all nodes have the same fleet (replicated state) at the same applied index.
 //!
-//! The check compares the changes of each entry instead of whole fleets. It detects the first difference at the entry
-//! that caused it, and its cost depends only on the size of the change. The digest contains the log ID, so different
-//! entries at one index are detected even if their changes are equal, for example when a lost entry is replaced after
-//! a crash. At the end, whole fleets are compared, because a node that installs a snapshot skips entries. `liveness`
-//! checks that all nodes reach the same index.
+//! The check compares the changes of each entry instead of whole fleets. A violation therefore names the first entry
+//! whose changes differ, and the cost of a comparison depends only on the size of the change. The digest contains the
+//! log ID, so different entries at one index are detected even if their changes are equal, for example when a lost
+//! entry is replaced after a crash. At the end, whole fleets are compared, because a node that installs a snapshot
+//! skips entries. `liveness` checks that all nodes reach the same index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

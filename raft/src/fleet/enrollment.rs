@@ -78,7 +78,7 @@ impl Fleet {
         if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
             return refused(EnrollmentRefusal::Expired);
         }
-        let enrolled = self.enrolled_len(&token.id);
+        let enrolled = self.enrolled_agent_count(&token.id);
         if token.uses.is_some_and(|uses| enrolled >= uses) {
             return refused(EnrollmentRefusal::Spent);
         }
@@ -93,7 +93,7 @@ impl Fleet {
 
     /// The number of agent records that are enrolled with a token. `agents.max_per_token` limits it.
     pub fn present_len(&self, token: &str) -> u32 {
-        self.enrolled_len(token)
+        self.enrolled_agent_count(token)
             .saturating_sub(self.vacant_len(token))
     }
 
@@ -139,8 +139,11 @@ impl Fleet {
     }
 
     /// The number of enrollments of a token. Includes agents that were removed.
-    pub fn enrolled_len(&self, token: &str) -> u32 {
-        self.derived.enrolled_len.get(token).map_or(0, |len| **len)
+    pub fn enrolled_agent_count(&self, token: &str) -> u32 {
+        self.derived
+            .enrolled_agent_count
+            .get(token)
+            .map_or(0, |len| **len)
     }
 
     /// The number of enrollments of a token whose agents were removed.
@@ -174,7 +177,7 @@ impl Fleet {
         self.derived
             .enrollment_hashes
             .remove_cow(&(token.hash, Arc::clone(id)));
-        if self.enrolled_len(id) > 0 {
+        if self.enrolled_agent_count(id) > 0 {
             self.derived.orphans.insert_cow(Arc::clone(id));
         }
         self.sweep_orphans(cx, usize::MAX);
@@ -268,13 +271,13 @@ impl Fleet {
         self.derived
             .enrolled
             .remove_cow(&(Arc::clone(token), agent));
-        let remaining = self.enrolled_len(token).saturating_sub(1);
+        let remaining = self.enrolled_agent_count(token).saturating_sub(1);
         if remaining == 0 {
-            self.derived.enrolled_len.remove_cow(token);
+            self.derived.enrolled_agent_count.remove_cow(token);
             self.derived.orphans.remove_cow(token);
         } else {
             self.derived
-                .enrolled_len
+                .enrolled_agent_count
                 .insert_cow(Arc::clone(token), Arc::new(remaining));
         }
         Some(enrollment)
@@ -359,9 +362,9 @@ impl Fleet {
 
     pub(super) fn index_enrollment(&mut self, enrollment: &Enrollment) {
         let token = &enrollment.token;
-        let len = self.enrolled_len(token).saturating_add(1);
+        let len = self.enrolled_agent_count(token).saturating_add(1);
         self.derived
-            .enrolled_len
+            .enrolled_agent_count
             .insert_cow(Arc::clone(token), Arc::new(len));
         self.derived
             .enrolled
@@ -370,7 +373,7 @@ impl Fleet {
 
     /// Rebuilds the index of revoked tokens that still have enrollments.
     pub(super) fn index_orphans(&mut self) {
-        let revoked = self.derived.enrolled_len.into_iter();
+        let revoked = self.derived.enrolled_agent_count.into_iter();
         let revoked = revoked.filter(|(token, _)| {
             ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none()
         });

@@ -44,7 +44,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         let live = self.live_node(node, epoch).map(Arc::clone);
         let live = live.ok_or(Rejection::Fenced(epoch))?;
-        self.end_node(cx, Arc::unwrap_or_clone(live));
+        self.mark_node_dead(cx, Arc::unwrap_or_clone(live));
         self.release_leases(cx, node);
         Ok(Outcome::Done)
     }

@@ -192,7 +192,7 @@ struct Derived {
     /// Agents by enrollment token.
     enrolled: Index<(Arc<str>, InstanceUid)>,
     /// The number of enrollments of each token. Tokens without enrollments are omitted.
-    enrolled_len: Table<Arc<str>, u32>,
+    enrolled_agent_count: Table<Arc<str>, u32>,
     /// Enrollments of removed agents, by token.
     vacant: Index<(Arc<str>, InstanceUid)>,
     /// The number of entries in `vacant` for each token. Tokens without any are omitted.

@@ -1,7 +1,7 @@
 //! `Tick`: updates the liveness of all nodes in one entry, however many agents they own.
 //!
 //! An entry may change only a limited number of rows. If the limit is reached before all expired nodes are marked
-//! dead, the next tick marks the rest. A renewal that is not rejected always takes effect.
+//! dead, the next tick marks the rest. Renewals are applied first, so the row limit never postpones one.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl Fleet {
                 fenced.push(*node);
             }
         }
-        self.begin_liveness(cx, ttl_ms);
+        self.create_missing_leases(cx, ttl_ms);
         if cx.time_ms >= self.head.floor_ms {
             self.mark_expired_nodes_dead(cx);
         }
@@ -57,7 +57,7 @@ impl Fleet {
 
     /// Creates leases for live nodes without one. Such a node has just registered, or has been the only node of the
     /// cluster.
-    fn begin_liveness(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
+    fn create_missing_leases(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
         let lacks_lease = |node: &&NodeId| {
             let lease = self.liveness(**node);
             lease.is_none_or(|lease| lease.ttl_ms == 0)
@@ -93,7 +93,7 @@ impl Fleet {
                 return;
             }
             let name = Arc::clone(&node.name);
-            self.end_node(cx, Arc::unwrap_or_clone(node));
+            self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
             self.lose_leases(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
             self.record_event(cx, "cluster", ("node.down", &name), after);
@@ -101,7 +101,7 @@ impl Fleet {
     }
 
     /// Ends the epoch of a node. All its sessions become void.
-    pub(super) fn end_node(&mut self, cx: &mut Context<'_>, mut node: crate::records::Node) {
+    pub(super) fn mark_node_dead(&mut self, cx: &mut Context<'_>, mut node: crate::records::Node) {
         let id = node.id;
         node.live = false;
         self.put_node(cx, node);

@@ -75,13 +75,13 @@ pub(crate) struct RolloutBody {
     until: Option<String>,
 }
 
-/// Agent counts of a rollout. Agents that are counted only in `agents` have not yet received the version, or have
-/// not yet responded.
+/// Agent counts of a rollout. `agents` is the total. An agent that is in none of the other counts has not yet received
+/// the version, or has not yet responded.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutCounts)]
 struct RolloutCountsBody {
-    /// All targeted agents: members that accept remote configuration and are connected or were sent
-    /// the version.
+    /// All targeted agents. A member of the group counts if it accepts remote configuration, unless it is disconnected
+    /// and was never sent the version.
     agents: u32,
     /// Agents that confirmed the version.
     confirmed: u32,

@@ -168,16 +168,16 @@ async fn export_flushed(
         let progress = exporter.step(&export.spool, &sink).await?;
         let ExportStep {
             exported,
-            set_back,
+            lost_events,
             more,
         } = progress;
         counted::written(exported);
-        if set_back > 0 {
+        if lost_events > 0 {
             tracing::warn!(
-                events = set_back,
+                events = lost_events,
                 "Postgres lost events that are no longer in the spool"
             );
-            DropReason::SetBack.count(set_back);
+            DropReason::SetBack.count(lost_events);
         }
         if exported > 0 {
             checks.last_response_ms = Some(export.clock.boot_ms());

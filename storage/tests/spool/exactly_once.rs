@@ -82,11 +82,11 @@ fn export_limits() -> impl Strategy<Value = ExportLimits> {
         1..4_u32,
     )
         .prop_map(
-            |(events, bytes, latest_events, latest_steps)| ExportLimits {
+            |(events, bytes, latest_events, lagging_steps_max)| ExportLimits {
                 events,
                 bytes,
                 latest_events,
-                latest_steps,
+                lagging_steps_max,
             },
         )
 }

@@ -33,10 +33,10 @@ fn append_and_flush(spool: &Spool, events: u128) {
     spool.flush().expect("the flush should succeed");
 }
 
-fn limits(events: usize, latest_steps: u32) -> ExportLimits {
+fn limits(events: usize, lagging_steps_max: u32) -> ExportLimits {
     ExportLimits {
         events,
-        latest_steps,
+        lagging_steps_max,
         ..ExportLimits::default()
     }
 }
@@ -51,7 +51,7 @@ fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     let mut lost = 0;
     loop {
         let progress = step(exporter, spool, sink).expect("the step should succeed");
-        lost += progress.set_back;
+        lost += progress.lost_events;
         if !progress.more {
             return lost;
         }

@@ -353,7 +353,7 @@ impl World {
             let progress = self.export().expect("the export should succeed");
             self.check();
             idle = if progress.more { 0 } else { idle + 1 };
-            if idle > self.export_limits.latest_steps {
+            if idle > self.export_limits.lagging_steps_max {
                 break;
             }
         }

@@ -1,6 +1,6 @@
 //! Tests which changes by operators write an audit record, and what the record contains.
 
-use super::labels::labels;
+use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
 use crate::outcome::Rejection;
@@ -83,8 +83,8 @@ fn a_record_contains_actor_address_action_and_both_states() {
 fn setting_labels_and_removing_agents_leave_a_record() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let set_labels = labels(1, &[("team", "core"), ("env", "x\"y")]);
-    let applied = apply_as_operator(&mut log, set_labels.clone());
+    let proposal = set_labels(1, &[("team", "core"), ("env", "x\"y")]);
+    let applied = apply_as_operator(&mut log, proposal.clone());
     let audit_record = written_record(&applied).expect("a record should be written");
     assert_eq!(
         (&*audit_record.action, &*audit_record.target),
@@ -95,7 +95,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         ("[]", "[\"env=x\\\"y\",\"team=core\"]")
     );
     assert_eq!(
-        written_record(&apply_as_operator(&mut log, set_labels)),
+        written_record(&apply_as_operator(&mut log, proposal)),
         None,
         "nothing changed"
     );

@@ -1,5 +1,6 @@
 //! Tests how agents enroll with a token, which binds their UID to that token, and how tokens expire or are revoked.
 
+use super::labels::set_labels;
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{OPS_MAX, ROWS_MAX, SWEEP_STEP};
@@ -82,7 +83,7 @@ fn the_use_limit_counts_distinct_agents_and_rejects_only_new_agents() {
     assert_eq!(log.try_enroll(2, "a"), OpOutcome::Done);
     assert!(log.fleet.agent_record(uid(3)).is_none());
     assert_eq!(log.server_labels(1), labels(&[("env", "a")]));
-    assert_eq!(log.fleet.enrolled_len("a"), 2);
+    assert_eq!(log.fleet.enrolled_agent_count("a"), 2);
 }
 
 #[test]
@@ -153,8 +154,8 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     for n in [1, 2] {
         log.fleet.remove_agent(&mut cx, uid(n));
     }
-    assert_eq!(log.fleet.enrolled_len("a"), 1);
-    assert_eq!(log.fleet.enrolled_len("b"), 1);
+    assert_eq!(log.fleet.enrolled_agent_count("a"), 1);
+    assert_eq!(log.fleet.enrolled_agent_count("b"), 1);
     assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     log.add_enrollment_token(token("c", None, None));
     assert_eq!(log.try_enroll(2, "c"), refused(EnrollmentRefusal::Foreign));
@@ -218,7 +219,7 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
         sweeps += 1;
     }
     assert!((2..10).contains(&sweeps), "{sweeps}");
-    assert_eq!(log.fleet.enrolled_len("a"), 0);
+    assert_eq!(log.fleet.enrolled_agent_count("a"), 0);
 }
 
 #[test]
@@ -321,7 +322,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     let refused = log.outcome(Proposal::CreateEnrollmentToken { token: large });
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
-    // The operator has given as many labels as are allowed.
+    // These operator labels take 390 of the 512 bytes allowed, so the 170-byte label of token `b` does not fit too.
     let mut record = (**log.fleet.agent_record(uid(1)).expect("agent should exist")).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
@@ -348,17 +349,14 @@ fn operators_cannot_remove_the_labels_of_a_token() {
         (&[("env", "b")], &[token_label]),
         (&[], &[token_label]),
     ] {
-        assert_eq!(
-            log.outcome(super::labels::labels(1, operator_labels)),
-            Outcome::Done
-        );
+        assert_eq!(log.outcome(set_labels(1, operator_labels)), Outcome::Done);
         assert_eq!(log.server_labels(1), labels(kept));
     }
     // Once the token is revoked, an operator can remove its labels.
-    let operator_labels = super::labels::labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(operator_labels), Outcome::Done);
+    let proposal = set_labels(1, &[("team", "core")]);
+    assert_eq!(log.outcome(proposal), Outcome::Done);
     log.revoke("a");
-    assert_eq!(log.outcome(super::labels::labels(1, &[])), Outcome::Done);
+    assert_eq!(log.outcome(set_labels(1, &[])), Outcome::Done);
     assert_eq!(log.server_labels(1), []);
 }
 
@@ -379,8 +377,8 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     log.add_enrollment_token(token("b", None, None));
     log.batch(vec![enroll(1, "a"), claim(1, None)]);
     log.batch(vec![report(1, described("dev"))]);
-    let operator_labels = super::labels::labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(operator_labels), Outcome::Done);
+    let proposal = set_labels(1, &[("team", "core")]);
+    assert_eq!(log.outcome(proposal), Outcome::Done);
     log.revoke("a");
     assert!(!log.fleet.has_tokens_to_sweep(0), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);

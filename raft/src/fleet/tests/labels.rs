@@ -6,7 +6,7 @@ use crate::fleet::sizes::record_bytes;
 use crate::outcome::Rejection;
 use crate::records::AgentRecord;
 
-pub(super) fn labels(n: u64, labels: &[(&str, &str)]) -> Proposal {
+pub(super) fn set_labels(n: u64, labels: &[(&str, &str)]) -> Proposal {
     let owned = labels
         .iter()
         .map(|(key, value)| (Arc::from(*key), Arc::from(*value)));
@@ -36,7 +36,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     };
     assert_eq!(group(&log, 1).as_deref(), Some("reported"));
     let server_labels = [("zone", "a"), ("env", "dev"), ("env", "prod")];
-    let applied = log.apply(labels(1, &server_labels));
+    let applied = log.apply(set_labels(1, &server_labels));
     assert_eq!(applied.outcome, Outcome::Done);
     assert_eq!(
         applied.effects.len(),
@@ -57,7 +57,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         "a server label overrides the reported label"
     );
     assert_eq!(
-        log.apply(labels(1, &server_labels)).effects,
+        log.apply(set_labels(1, &server_labels)).effects,
         [],
         "nothing changed"
     );
@@ -73,9 +73,9 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
             .server_labels,
         stored
     );
-    assert_eq!(log.outcome(labels(2, &[])), Outcome::Done);
+    assert_eq!(log.outcome(set_labels(2, &[])), Outcome::Done);
     assert_eq!(group(&log, 2).as_deref(), Some("reported"));
-    let unknown = log.outcome(labels(1, &[]));
+    let unknown = log.outcome(set_labels(1, &[]));
     assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
 }
 
@@ -85,11 +85,11 @@ fn the_number_and_size_of_labels_are_limited() {
     log.agent(1, "dev");
     let many: Vec<_> = (0..=SERVER_LABELS_MAX).map(|n| n.to_string()).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "")).collect();
-    assert_eq!(log.outcome(labels(1, &many[1..])), Outcome::Done);
+    assert_eq!(log.outcome(set_labels(1, &many[1..])), Outcome::Done);
     let (long_key, long_value) = ("k".repeat(65), "v".repeat(129));
     let value = "v".repeat(SERVER_LABELS_BYTES_MAX / 4 - 1);
     let full = ["a", "b", "c", "d"].map(|key| (key, value.as_str()));
-    assert_eq!(log.outcome(labels(1, &full)), Outcome::Done);
+    assert_eq!(log.outcome(set_labels(1, &full)), Outcome::Done);
     let one_byte_over: Vec<_> = full.into_iter().chain([("e", "")]).collect();
     let invalid = [
         &many[..],
@@ -99,7 +99,7 @@ fn the_number_and_size_of_labels_are_limited() {
     ];
     let before = log.fleet.agent_record(uid(1)).cloned();
     for server_labels in invalid {
-        let refused = log.outcome(labels(1, server_labels));
+        let refused = log.outcome(set_labels(1, server_labels));
         assert!(
             matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))),
             "{server_labels:?}"
@@ -128,7 +128,7 @@ fn labels_count_towards_the_size_of_the_record() {
         ..named()
     }));
     assert_eq!(log.batch(vec![report(1, update)]), [OpOutcome::Done]);
-    let refused = log.outcome(labels(
+    let refused = log.outcome(set_labels(
         1,
         &[("zone", "somewhere"), ("team", "somebody-else")],
     ));

@@ -1,6 +1,6 @@
 //! Tests the removal of agents, versions, dispatches and other data, on request or when their retention period ends.
 
-use super::labels::labels;
+use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 use crate::outcome::Rejection;
@@ -165,7 +165,7 @@ fn disconnected_agents_are_removed_when_their_retention_ends() {
     for n in 1..=4 {
         log.agent(n, "prod");
     }
-    log.outcome(labels(2, &[("team", "core")]));
+    log.outcome(set_labels(2, &[("team", "core")]));
     let offered = AgentUpdate {
         sent_hash: Some(hash(1)),
         ..AgentUpdate::default()

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::group_file::{self, GroupFile};
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
-use super::{invalid, located};
+use super::{error_at, invalid};
 use crate::cli::args::ConnectionArgs;
 use crate::cli::client::CommandContext;
 use crate::cli::client::configs::upload;
@@ -207,7 +207,7 @@ fn locate_field_error(error: &FieldError, layout: &Layout) -> Option<String> {
         }
         _ => return None,
     };
-    Some(located(path, position, &error.detail))
+    Some(error_at(path, position, &error.detail))
 }
 
 fn plan_text(plan: &Value, layout: &Layout) -> String {
@@ -264,7 +264,7 @@ fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
             cell(finding, "/severity"),
             cell(finding, "/message")
         );
-        Some(format!("  {}", located(path, Some(position), message)))
+        Some(format!("  {}", error_at(path, Some(position), message)))
     }));
     lines
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::group_file::GroupFile;
 use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED};
-use super::{invalid, located};
+use super::{error_at, invalid};
 use crate::cli::CliError;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::client::configs::{file_bytes, upload};
@@ -280,7 +280,7 @@ fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 fn warn(path: &Path, message: &str) {
-    print_note(&format!("warning: {}", located(path, None, message)));
+    print_note(&format!("warning: {}", error_at(path, None, message)));
 }
 
 fn write_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {

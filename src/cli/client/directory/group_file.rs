@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{invalid, located};
+use super::{error_at, invalid};
 use crate::cli::client::configs::upload;
 use crate::cli::client::error::ClientError;
 use crate::collector::yaml::{self, SyntaxError};
@@ -62,7 +62,7 @@ pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(
     }
     let to_client_error = |error: SyntaxError| {
         let position = (error.line as u64, error.column as u64);
-        ClientError::InvalidFiles(located(path, Some(position), error.message))
+        ClientError::InvalidFiles(error_at(path, Some(position), error.message))
     };
     // This first pass only validates: it limits nesting and aliases, and rejects repeated keys.
     yaml::read(&bytes).map_err(to_client_error)?;
@@ -74,7 +74,7 @@ impl GroupFile {
         let file: GroupFile = read_yaml(path, "a group")?;
         if let Some((name, _)) = file.variables.iter().find(|(_, value)| value.is_none()) {
             let message = format!("the variable {name} has no value: write \"\" for an empty one");
-            return Err(ClientError::InvalidFiles(located(
+            return Err(ClientError::InvalidFiles(error_at(
                 path,
                 Some(position(path, name)),
                 message,

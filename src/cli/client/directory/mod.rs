@@ -14,12 +14,12 @@ use super::error::ClientError;
 use super::text::escape;
 
 /// Formats a message as `path:line:column: message`, so that editors and CI systems can link to the position.
-fn located(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {
+fn error_at(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {
     let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
     escape(&format!("{}{position}: {message}", path.display())).into_owned()
 }
 
 /// Creates an error about the file or folder at `path`.
 fn invalid(path: &Path, message: impl Display) -> ClientError {
-    ClientError::InvalidFiles(located(path, None, message))
+    ClientError::InvalidFiles(error_at(path, None, message))
 }

@@ -28,7 +28,7 @@ pub struct ExportLimits {
     /// Number of events that are merged into one write of the latest state.
     pub latest_events: u64,
     /// Number of steps after which the latest state of a stream is written, even if fewer events are pending.
-    pub latest_steps: u32,
+    pub lagging_steps_max: u32,
 }
 
 impl Default for ExportLimits {
@@ -37,7 +37,7 @@ impl Default for ExportLimits {
             events: 10_000,
             bytes: 8 * 1024 * 1024,
             latest_events: 100_000,
-            latest_steps: 8,
+            lagging_steps_max: 8,
         }
     }
 }
@@ -49,7 +49,7 @@ pub struct ExportStep {
     pub exported: u64,
     /// Events that the sink lost when it was reset to an older state and that the spool no longer has. This is an
     /// upper bound: some may already have been counted as dropped.
-    pub set_back: u64,
+    pub lost_events: u64,
     /// Whether the next step has work to do immediately.
     pub more: bool,
 }
@@ -99,7 +99,7 @@ impl Exporter {
     /// Makes the next steps write the latest state of all streams, even if fewer than `latest_events` are pending.
     pub fn settle(&mut self) {
         for state in self.stream_states.values_mut() {
-            state.lagging_steps = self.limits.latest_steps;
+            state.lagging_steps = self.limits.lagging_steps_max;
         }
     }
 
@@ -117,7 +117,7 @@ impl Exporter {
         match self.try_step(spool, sink).await {
             Ok(more) => Ok(ExportStep {
                 exported: std::mem::take(&mut self.unreported_exported),
-                set_back: std::mem::take(&mut self.unreported_lost),
+                lost_events: std::mem::take(&mut self.unreported_lost),
                 more,
             }),
             Err(error) => {
@@ -185,7 +185,7 @@ impl Exporter {
         let is_latest_due = lag > 0
             && (is_stream_finished
                 || lag >= self.limits.latest_events
-                || state.lagging_steps >= self.limits.latest_steps);
+                || state.lagging_steps >= self.limits.lagging_steps_max);
         if is_latest_due {
             self.send_latest(spool, sink, stream, state).await?;
             state.lagging_steps = 0;
