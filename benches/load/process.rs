@@ -18,7 +18,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Time limit for the start of a server.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long an idle HTTP connection stays in the pool. It must be below the ten seconds after which a node closes it.
+/// How long an idle HTTP connection stays in the pool. Must be shorter than a node's idle timeout of ten seconds.
 pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
 
 /// A server that runs until it is dropped.

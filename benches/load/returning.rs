@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::process::Server;
 
-/// Options of the measurement.
+/// Options for measuring agents that return to a restarted server.
 #[derive(Debug, Args)]
 pub(crate) struct Returning {
     /// Number of agents, each with a connection of its own
@@ -96,9 +96,9 @@ impl Returning {
             "full_state_bytes": bytes,
             "full_state_bytes_most_in_a_second": bytes_peak,
             "deferred": deferred,
-            "bytes_before_the_kill": before.0,
-            "bytes_peak": peak,
-            "bytes_after": after,
+            "memory_bytes_before_kill": before.0,
+            "memory_bytes_peak": peak,
+            "memory_bytes_after": after,
             "processor_seconds": cpu_used,
             "connections_lost_again": summary.connections_lost - self.agents as u64,
             "connects_refused": summary.connects_refused - before.1.connects_refused,

@@ -10,7 +10,7 @@ const BUCKET: &str = "ampora_dispatch_envelope_age_seconds_bucket{le=\"";
 pub(crate) struct LatencyHistogram(Vec<(f64, f64)>);
 
 impl LatencyHistogram {
-    /// Reads the histograms of these nodes.
+    /// Reads and sums the histograms of the nodes in `slots`.
     pub(crate) async fn read_from(operator: &Operator, slots: &[u64]) -> Self {
         let mut total = Self::default();
         for slot in slots {

@@ -82,7 +82,7 @@ impl World {
         }
         let handle = self.handles[index].clone();
         self.client_machine.spawn(async move {
-            let step = || MemberStep::Lead(Some(handle.node));
+            let step = || MemberStep::TransferLeadership(Some(handle.node));
             retry_until_success(&handle, |reply_tx| OperatorRequest::Step {
                 step: step(),
                 reply_tx,

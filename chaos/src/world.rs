@@ -340,7 +340,7 @@ async fn form_cluster(handles: &[NodeHandle]) {
             address: handle.name(),
         })
         .collect();
-    steps.push(MemberStep::Vote(
+    steps.push(MemberStep::SetVoters(
         handles.iter().map(|handle| handle.node).collect(),
     ));
     for step in steps {

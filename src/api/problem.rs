@@ -108,7 +108,7 @@ codes! {
     GroupNotFound = "group_not_found", NOT_FOUND, false, "no such group";
     /// The history store is unreachable or timed out.
     HistoryUnavailable = "history_unavailable", SERVICE_UNAVAILABLE, true, "history is temporarily unavailable";
-    /// The history query requires `postgres.url`, or combines `at` with a filter.
+    /// The history query needs Postgres but `postgres.url` is not set, or it combines `at` with a filter.
     HistoryUnsupported = "history_unsupported", CONFLICT, false, "the history query is not supported";
     /// The node has data that it would lose by joining another cluster.
     HoldsData = "holds_data", CONFLICT, false, "the node is not empty";
@@ -172,7 +172,7 @@ codes! {
     PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
     /// Too few voters would be live; `detail` gives the numbers.
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
-    /// The invitation of the calling cluster does not allow this request; `detail` names the limit.
+    /// The invitation issued to the calling cluster does not allow this request; `detail` names the restriction.
     RegionForbidden = "region_forbidden", FORBIDDEN, false, "the invitation does not allow this";
     /// The cluster name is in use, or the cluster already has a different name.
     RegionNameClash = "region_name_clash", CONFLICT, false, "the names of the clusters clash";

@@ -117,17 +117,20 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
                     .map(|peer| peer.address.to_string())
                     .unwrap_or_default(),
             },
-            MembershipChange::SetVoters(voters) => MemberStep::Vote(voters),
+            MembershipChange::SetVoters(voters) => MemberStep::SetVoters(voters),
             MembershipChange::Remove(node)
                 if tracker.count_leaving_check(node, members.lag.get(&node).copied()) =>
             {
                 MemberStep::Remove(node)
             }
             MembershipChange::Remove(_) => continue,
-            MembershipChange::TransferLeadership => MemberStep::Lead(None),
+            MembershipChange::TransferLeadership => MemberStep::TransferLeadership(None),
         };
         // The step has no effect if the leader or the membership has changed since the check.
-        match consensus.step_if(step.clone(), basis).await {
+        match consensus
+            .change_membership_if_current(step.clone(), basis)
+            .await
+        {
             Ok(()) => tracing::info!(?step, "the membership changed"),
             Err(error) => tracing::warn!(?step, %error, "the membership could not be changed yet"),
         }

@@ -199,8 +199,8 @@ impl NodeBackend {
 
     async fn apply_member_step(&self, step: MemberStep) -> Result<(), ProposeError> {
         let before = self.consensus().status().leader;
-        let is_transfer = matches!(step, MemberStep::Lead(_));
-        let result = self.consensus().step(step).await;
+        let is_transfer = matches!(step, MemberStep::TransferLeadership(_));
+        let result = self.consensus().change_membership(step).await;
         result.map_err(|error| self.explain_error(error))?;
         // Wait, so that later requests to this node see the new leader.
         let mut waited = Duration::ZERO;

@@ -175,7 +175,10 @@ async fn hand_over(server: &AgentServer) {
         tracing::warn!(%error, "the leases of this node were not released");
     }
     if server.consensus.status().leader == Some(node)
-        && let Err(error) = server.consensus.step(MemberStep::Lead(None)).await
+        && let Err(error) = server
+            .consensus
+            .change_membership(MemberStep::TransferLeadership(None))
+            .await
     {
         tracing::warn!(%error, "leadership was not handed over");
     }

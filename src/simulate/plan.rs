@@ -14,11 +14,11 @@ pub enum Profile {
     /// A heartbeat at the interval, nothing else.
     #[default]
     Idle,
-    /// Reports another health text every second, another effective configuration every ten.
+    /// Reports a new health message every second, and a new effective configuration every ten seconds.
     Chatty,
-    /// Unhealthy every five seconds, each time with another process id in the text.
+    /// Becomes unhealthy every five seconds, each time with a new process ID in the message.
     CrashLooping,
-    /// Heartbeats as fast as they are answered.
+    /// Sends heartbeats as fast as the server answers them.
     FlatOut,
     /// As idle, but it reports that a configuration with `simulate-bad` in it failed.
     Refusing,

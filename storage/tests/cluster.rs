@@ -88,7 +88,7 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
             address: "a:3".to_owned(),
         };
         one.consensus()
-            .step(step)
+            .change_membership(step)
             .await
             .expect("the learner should be added");
         eventually("the node has the fleet", || {
@@ -98,7 +98,7 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     }
     let voter_ids = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
     one.consensus()
-        .step(MemberStep::Vote(voter_ids))
+        .change_membership(MemberStep::SetVoters(voter_ids))
         .await
         .expect("the voters should be set");
     for member in [&one, &two, &three] {
@@ -211,7 +211,7 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
         .expect("the member should exist");
     follower
         .consensus()
-        .step(MemberStep::Lead(None))
+        .change_membership(MemberStep::TransferLeadership(None))
         .await
         .expect("leadership should be transferred");
     eventually("another node leads", || {
@@ -226,7 +226,7 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
     let new_leader = leader_of(follower).await;
     let unknown = follower
         .consensus()
-        .step(MemberStep::Lead(Some(NodeId(9))))
+        .change_membership(MemberStep::TransferLeadership(Some(NodeId(9))))
         .await;
     assert!(
         matches!(unknown, Err(ProposeError::Unavailable(_))),
@@ -235,7 +235,7 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
     // remove the leader itself: the others elect a new one
     follower
         .consensus()
-        .step(MemberStep::Remove(leader))
+        .change_membership(MemberStep::Remove(leader))
         .await
         .expect("the removal should succeed");
     eventually("the old leader is no longer a member", || {
@@ -326,7 +326,11 @@ async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
     let transfer = async {
         while member.status().leader != to {
             // the request fails during an election
-            drop(member.step(MemberStep::Lead(to)).await);
+            drop(
+                member
+                    .change_membership(MemberStep::TransferLeadership(to))
+                    .await,
+            );
             tokio::task::yield_now().await;
         }
     };
@@ -351,7 +355,9 @@ async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> 
     let result = async {
         loop {
             let basis = make_leader(member, id).await;
-            let result = member.step_if(step.clone(), basis.clone()).await;
+            let result = member
+                .change_membership_if_current(step.clone(), basis.clone())
+                .await;
             if result.is_ok() {
                 return basis;
             }
@@ -379,11 +385,13 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
         next.consensus().observe().1.is_none(),
         "a follower should have no basis for membership changes"
     );
-    let three_voters = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
-    let two_voters = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
+    let three_voters = || MemberStep::SetVoters(members.iter().map(|member| member.id).collect());
+    let two_voters = MemberStep::SetVoters(first.into_iter().chain([next.id]).collect());
     let basis = take_step(leader, first, two_voters).await;
     // `basis` is outdated: it was observed while there were still three voters
-    let stale = leader.step_if(three_voters(), basis).await;
+    let stale = leader
+        .change_membership_if_current(three_voters(), basis)
+        .await;
     assert!(
         matches!(stale, Err(ProposeError::Unavailable(_))),
         "{stale:?}"
@@ -393,7 +401,9 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     for to in [Some(next.id), first] {
         transfer_leadership(leader, to).await;
         // `basis` has the current membership but an earlier term, so it is stale even if the node leads again
-        let stale = leader.step_if(three_voters(), basis.clone()).await;
+        let stale = leader
+            .change_membership_if_current(three_voters(), basis.clone())
+            .await;
         assert!(stale.is_err(), "{stale:?}");
     }
     leader

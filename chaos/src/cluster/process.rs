@@ -339,7 +339,7 @@ async fn serve_operators(
                     drop(reply_tx.send(read.map(|_| consensus.view())));
                 }
                 OperatorRequest::Step { step, reply_tx } => {
-                    drop(reply_tx.send(consensus.step(step).await))
+                    drop(reply_tx.send(consensus.change_membership(step).await))
                 }
             }
         });

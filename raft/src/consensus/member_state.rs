@@ -98,7 +98,8 @@ impl Consensus {
         }
         let level = self.view().fleet.meta().feature_level;
         can_commit_without(&status, &self.view().fleet, node)?;
-        self.step_as_leader(MemberStep::Remove(node)).await?;
+        self.change_membership_as_leader(MemberStep::Remove(node))
+            .await?;
         if level >= SAFETY_LEVEL {
             let reset_progress = Proposal::NoteProgress(NoteProgress {
                 confirmed: vec![(node, 0)],

@@ -31,7 +31,7 @@ pub struct MembershipBasis {
 
 impl Consensus {
     /// Returns the state of the log and, if this node is the leader, the [`MembershipBasis`] to pass to
-    /// [`Self::step_if`].
+    /// [`Self::change_membership_if_current`].
     pub fn observe(&self) -> (RaftStatus, Option<MembershipBasis>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -48,7 +48,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ProposeError::Unavailable`] or [`ProposeError::NotLeader`] if the basis of the decision has changed.
-    pub async fn step_if(
+    pub async fn change_membership_if_current(
         &self,
         step: MemberStep,
         basis: MembershipBasis,
@@ -57,11 +57,11 @@ impl Consensus {
             MemberStep::AddLearner { node, address } => {
                 ChangeMembers::AddNodes(BTreeMap::from([(node.0, BasicNode::new(address))]))
             }
-            MemberStep::Vote(voters) => {
+            MemberStep::SetVoters(voters) => {
                 ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|node| node.0).collect())
             }
             MemberStep::Remove(node) => ChangeMembers::RemoveNodes(BTreeSet::from([node.0])),
-            MemberStep::Lead(to) => return self.transfer(to).await,
+            MemberStep::TransferLeadership(to) => return self.transfer(to).await,
         };
         let conditions = [
             Precondition::CommittedLeaderId {
@@ -80,11 +80,11 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ProposeError::Unavailable`] contains the reason for a rejection. Nothing has changed then.
-    pub async fn step(&self, step: MemberStep) -> Result<(), ProposeError> {
+    pub async fn change_membership(&self, step: MemberStep) -> Result<(), ProposeError> {
         let status = self.status();
         match status.leader {
             None => Err(ProposeError::NotLeader { hint: None }),
-            Some(leader) if leader == status.node => self.step_as_leader(step).await,
+            Some(leader) if leader == status.node => self.change_membership_as_leader(step).await,
             Some(leader) => {
                 let response = self
                     .call(leader, RaftRequest(Request::Member(step)))
@@ -97,7 +97,10 @@ impl Consensus {
         }
     }
 
-    pub(super) async fn step_as_leader(&self, step: MemberStep) -> Result<(), ProposeError> {
+    pub(super) async fn change_membership_as_leader(
+        &self,
+        step: MemberStep,
+    ) -> Result<(), ProposeError> {
         let changed = async {
             match step {
                 MemberStep::AddLearner { node, address } => {
@@ -106,12 +109,12 @@ impl Consensus {
                         .add_learner(node.0, BasicNode::new(address), false);
                     to_propose_result(added.await)
                 }
-                MemberStep::Vote(voters) => {
+                MemberStep::SetVoters(voters) => {
                     let voters: BTreeSet<u64> = voters.into_iter().map(|node| node.0).collect();
                     to_propose_result(self.raft.change_membership(voters, true).await)
                 }
                 MemberStep::Remove(node) => self.remove(node).await,
-                MemberStep::Lead(to) => self.transfer(to).await,
+                MemberStep::TransferLeadership(to) => self.transfer(to).await,
             }
         };
         let changed = tokio::time::timeout(PROPOSE_DEADLINE, changed).await;

@@ -107,7 +107,7 @@ impl Consensus {
             }
             Request::Renew { epoch } => Response::Renewed(self.renewals.add(from, epoch).await),
             Request::ReadIndex => Response::ReadIndex(self.read_index().await),
-            Request::Member(step) => Response::Member(self.step_as_leader(step).await),
+            Request::Member(step) => Response::Member(self.change_membership_as_leader(step).await),
             Request::Progress => Response::Progress(self.progress_if_leader()),
             Request::MemberState => Response::MemberState(self.member_state(from)),
             Request::BeginAgain => Response::Member(self.request_rebuild(from).await),

@@ -164,11 +164,11 @@ pub enum MemberStep {
         address: String,
     },
     /// Sets the voters. They must already be members. Current voters that are not in the set become learners.
-    Vote(BTreeSet<NodeId>),
+    SetVoters(BTreeSet<NodeId>),
     /// Removes a voter or learner.
     Remove(NodeId),
     /// Transfers leadership to the given node, or to the voter with the most complete log.
-    Lead(Option<NodeId>),
+    TransferLeadership(Option<NodeId>),
 }
 
 /// The progress of all members.

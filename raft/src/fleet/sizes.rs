@@ -72,8 +72,8 @@ pub fn label_bytes(key: &str, value: &str) -> usize {
     text(key) + text(value) + 1
 }
 
-/// An upper bound for the size of an encoded operation. The operations of a batch have at most
-/// [`super::limits::ENTRY_BYTES_MAX`] bytes.
+/// An upper bound for the size of an encoded operation. The total size of the operations in a batch must not exceed
+/// [`super::limits::ENTRY_BYTES_MAX`].
 pub fn op_bytes(op: &SessionOp) -> usize {
     match op {
         SessionOp::Claim { .. } => 1 + UID + 1 + NUMBER + 1,

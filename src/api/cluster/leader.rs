@@ -116,11 +116,13 @@ pub(crate) async fn transfer(
         let Outcome::LeaderAsked { term } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
         };
-        // A replay retries the transfer only if there has been no election since.
+        // If the client repeats the request, retry the transfer only if no election has happened since the first attempt.
         must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
     }
     if must_transfer {
-        api.backend.change_membership(MemberStep::Lead(to)).await?;
+        api.backend
+            .change_membership(MemberStep::TransferLeadership(to))
+            .await?;
     }
     let leader = to.filter(|_| must_transfer).or(api.backend.status().leader);
     Ok(Json(Leader {

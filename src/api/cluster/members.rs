@@ -239,12 +239,12 @@ async fn change_voters(
 ) -> Result<(), Problem> {
     if status.leader == Some(node) && !after.contains(&node) {
         api.backend
-            .change_membership(MemberStep::Lead(None))
+            .change_membership(MemberStep::TransferLeadership(None))
             .await?;
     }
     Ok(api
         .backend
-        .change_membership(MemberStep::Vote(after))
+        .change_membership(MemberStep::SetVoters(after))
         .await?)
 }
 

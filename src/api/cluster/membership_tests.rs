@@ -139,7 +139,10 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
             .ok(200);
         assert_eq!(leader["leader_id"], 2);
     }
-    assert_eq!(app.membership_steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    assert_eq!(
+        app.membership_steps(),
+        [MemberStep::TransferLeadership(Some(NodeId(2)))]
+    );
     let records = app.audit_records("leader.transfer").await;
     assert_eq!(records.len(), 1);
     assert_eq!(

@@ -214,7 +214,7 @@ async fn removal_demotes_the_node_and_then_deletes_its_record() {
     );
     assert_eq!(
         app.membership_steps(),
-        [MemberStep::Vote([NodeId(1), NodeId(2)].into())]
+        [MemberStep::SetVoters([NodeId(1), NodeId(2)].into())]
     );
     let cluster = app.get("/cluster").await.ok(200);
     let names: Vec<&Value> = cluster["nodes"]
@@ -242,7 +242,10 @@ async fn a_leader_transfers_leadership_before_it_is_demoted() {
     let voters = [NodeId(2), NodeId(3)].into();
     assert_eq!(
         app.membership_steps(),
-        [MemberStep::Lead(None), MemberStep::Vote(voters)]
+        [
+            MemberStep::TransferLeadership(None),
+            MemberStep::SetVoters(voters)
+        ]
     );
     assert_eq!(app.audit_count("node.demote").await, 0);
 }
@@ -302,11 +305,14 @@ async fn leadership_can_only_be_transferred_to_a_live_voter() {
         .await
         .ok(200);
     assert_eq!(leader["leader_id"], 2);
-    assert_eq!(app.membership_steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    assert_eq!(
+        app.membership_steps(),
+        [MemberStep::TransferLeadership(Some(NodeId(2)))]
+    );
 }
 
 #[tokio::test]
-async fn joining_requires_a_standalone_node_and_discard_if_it_has_data() {
+async fn only_a_standalone_node_can_join_and_existing_data_requires_the_discard_flag() {
     let app = TestApp::new();
     let created = app.post_cluster("/join-tokens", json!({})).await.ok(201);
     let token = created["token"].clone();

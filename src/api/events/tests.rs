@@ -287,7 +287,7 @@ async fn resuming_from_an_id_with_a_later_time_still_delivers_a_leader_change() 
     publish(&a).await;
     let mut client = Client::open(&a, "").await;
     client.events().await;
-    b.memory.apply_step(MemberStep::Lead(None));
+    b.memory.apply_step(MemberStep::TransferLeadership(None));
     publish(&b).await;
     for expected in [&["leader.changed"][..], &[]] {
         client = Client::open(&b, &format!("kinds=leader.*&after={}", client.id)).await;

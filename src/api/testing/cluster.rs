@@ -55,13 +55,13 @@ impl MemoryBackend {
 
     pub(crate) fn apply_step(&self, step: MemberStep) {
         let mut state = self.state.lock();
-        if let MemberStep::Vote(after) = &step {
+        if let MemberStep::SetVoters(after) = &step {
             let (voters, learners) = state.cluster.members.clone().unwrap_or_default();
             let members_before = voters.into_iter().chain(learners);
             let (voters, learners) = members_before.partition(|node| after.contains(node));
             state.cluster.members = Some((voters, learners));
         }
-        if let MemberStep::Lead(to) = &step {
+        if let MemberStep::TransferLeadership(to) = &step {
             state.cluster.leader = to.or(Some(NodeId(2)));
             state.cluster.leader_transfers += 1;
         }
@@ -84,7 +84,7 @@ impl MemoryBackend {
         };
         let is_allowed = role == MemberRole::Learner || !after.len().is_multiple_of(2);
         if is_allowed {
-            self.apply_step(MemberStep::Vote(after));
+            self.apply_step(MemberStep::SetVoters(after));
         }
         is_allowed
     }

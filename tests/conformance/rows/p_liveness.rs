@@ -18,7 +18,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         205,
         "should not",
-        "An agent on a WebSocket that has never sent heartbeats may be silent.",
+        "Silence is no sign of failure if an agent on a WebSocket has never sent heartbeats.",
         c_205_silence_without_heartbeats
     ),
     open!(206, "MAY", "The heartbeat interval may be offered.", OFFERS),

@@ -58,7 +58,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(
         298,
         "derived",
-        "Repeated malformed input is answered more slowly, without any effect on others.",
+        "A client that keeps sending malformed messages is throttled. Other agents are not.",
         c_298_flood_of_malformed_input
     ),
     row!(

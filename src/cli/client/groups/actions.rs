@@ -17,7 +17,7 @@ use crate::cli::{CliError, args::Format};
 /// Arguments of `groups preview`.
 #[derive(Debug, clap::Args)]
 pub struct PreviewArgs {
-    /// Group; it need not exist when a selector is named
+    /// Name of the group; with --selector, the group does not have to exist
     #[arg(value_parser = name)]
     name: String,
     /// Selector to preview
