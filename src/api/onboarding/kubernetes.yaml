@@ -9,12 +9,19 @@ spec:
     metadata:
       labels: {app: collector}
     spec:
-      securityContext: {fsGroup: 10001}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: supervisor
           image: YOUR_REGISTRY/collector
           args: [--config, /etc/supervisor/supervisor.yaml]
           workingDir: /data
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/supervisor}
             - {name: data, mountPath: /data}

@@ -14,6 +14,10 @@ pub(crate) enum Kind {
 
 const SUPERVISOR_CONFIG: &str = include_str!("supervisor.yaml");
 
+const ADOPT: &str = "\
+ampora agents adopt AGENT edge
+ampora groups put edge --selector host.name=AGENT --config edge";
+
 const DOCKERFILE: &str = "\
 FROM otel/opentelemetry-collector-contrib AS collector
 FROM otel/opentelemetry-collector-opampsupervisor
@@ -34,7 +38,8 @@ impl Kind {
     pub(super) fn about(self) -> &'static str {
         match self {
             Kind::Supervisor => {
-                "The OpAMP supervisor runs a collector, so that Ampora can configure and restart it."
+                "The OpAMP supervisor runs a collector, so that Ampora can configure and restart it. \
+                 Get it from github.com/open-telemetry/opentelemetry-collector-releases."
             }
             Kind::Extension => {
                 "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
@@ -63,6 +68,10 @@ impl Kind {
                 (
                     "Start the supervisor",
                     "opampsupervisor --config supervisor.yaml",
+                ),
+                (
+                    "To manage its existing configuration, adopt and assign it, then remove config_files",
+                    ADOPT,
                 ),
             ],
             Kind::Extension => &[
