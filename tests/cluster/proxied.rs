@@ -1,4 +1,4 @@
-//! Agents connect to a cluster through nginx and HAProxy, which run with the configuration files that Ampora ships.
+//! Agents connect to a cluster through the proxies of `deploy/proxy`, with the configuration files that Ampora ships.
 //!
 //! The proxy sends each HTTP poll to a different node than the previous one, which must not affect the agent.
 
