@@ -49,6 +49,31 @@ fn written_batches_are_read_back_in_key_order() {
     });
 }
 
+/// Compares `last` with a full scan, for every range between keys that are prefixes of each other or have extreme bytes.
+#[test]
+fn last_is_the_final_pair_of_any_range() {
+    let bytes = [0, 1, 127, 128, 254, 255];
+    let mut bounds = vec![b"k".to_vec()];
+    for first in bytes {
+        bounds.push(vec![b'k', first]);
+        bounds.extend(bytes.map(|second| vec![b'k', first, second]));
+    }
+    bounds.push(b"l".to_vec());
+    for_each_store(|kv| {
+        // The first round leaves gaps, and the second one fills them.
+        for step in [3, 1] {
+            let keys = bounds.iter().step_by(step);
+            kv.batch(keys.map(|key| put(key, key)).collect()).unwrap();
+            for (index, from) in bounds.iter().enumerate() {
+                for to in &bounds[index..] {
+                    let scanned = kv.range(from, to, usize::MAX).unwrap().pop();
+                    assert_eq!(kv.last(from, to).unwrap(), scanned, "{from:?}..{to:?}");
+                }
+            }
+        }
+    });
+}
+
 #[test]
 fn oversized_values_and_batches_are_refused() {
     for_each_store(|kv| {
