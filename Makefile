@@ -170,7 +170,7 @@ try: setup-build
 	cargo run --locked -- demo
 
 dist: setup-dist
-	AMPORA_DASHBOARD=require cargo build --locked --profile dist
+	deploy/package/compile.sh
 	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
 
 # Tests the Helm chart, the alerts, the packages and the setup of a bare machine. Takes a few minutes and needs root on Debian.

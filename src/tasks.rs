@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +56,8 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.tracker.spawn(task)
+        // Tokio compiles its task machinery once for each type of future. Boxing keeps that out of the binary.
+        self.tracker.spawn(task.boxed())
     }
 
     /// Runs `work` on the blocking thread pool.
