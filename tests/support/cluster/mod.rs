@@ -133,7 +133,7 @@ impl Cluster {
         eventually("the voters have changed", TIMEOUT, || {
             self.node(1)
                 .log()
-                .contains("Vote({NodeId(1), NodeId(2), NodeId(3)})")
+                .contains("SetVoters({NodeId(1), NodeId(2), NodeId(3)})")
                 .then_some(())
         });
         self.wait_for_three_voters(1);
