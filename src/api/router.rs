@@ -346,13 +346,16 @@ pub fn admin(api: Api) -> Router {
     assemble(api, routes())
 }
 
-/// Builds the routers of the admin listener and of `metrics.listen`. Only the latter serves probes and metrics.
+/// Builds the routers of the admin listener and of `metrics.listen`. The latter takes over the probes and metrics.
 pub fn admin_and_metrics(api: Api) -> (Router, Router) {
     let moved = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
     let probes = probe_routes();
     let mut routes = routes();
     for route in &mut routes {
-        if probes.iter().any(|probe| probe.path == route.path) {
+        if route.path == "/health/ready" {
+            // The dashboard and `ampora status` know only the admin listener, and they are authenticated.
+            route.access = VIEWER;
+        } else if probes.iter().any(|probe| probe.path == route.path) {
             route.handler = get(moved);
         }
     }

@@ -93,6 +93,7 @@ fn impossible_values_are_refused_with_a_reason() {
         ),
         ("config.node.id=1", "each pod needs its own"),
         ("config.opamp.listen=a", "the chart derives it"),
+        ("config.metrics.listen=a", "use the admin listener"),
         ("config.postgres.url=a", "a ConfigMap is not secret"),
     ] {
         let error = helm("template", &format!("{MINIMAL},{set}")).expect_err(set);

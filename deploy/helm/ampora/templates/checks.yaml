@@ -35,6 +35,7 @@
   "node.name" "each pod needs its own"
   "peer.advertise" "each pod needs its own"
   "cluster.join" "the pods find each other"
+  "metrics.listen" "the probes and the ServiceMonitor use the admin listener"
   "admin.tls" "use admin.tlsSecret; probes cannot present client certificates"
   "cluster.secret" "a ConfigMap is not secret; use cluster.existingSecret"
   "postgres.url" "a ConfigMap is not secret; use postgres.existingSecret"
