@@ -128,7 +128,7 @@ impl Kv for SledKv {
     }
 
     /// Finds the last key byte by byte, with at most nine forward seeks for each byte. The reverse iterator of sled
-    /// would be faster, but it adds a constant of 1 MiB to the binary, and this method is rarely called.
+    /// would be faster, but it adds a constant of 1 MiB to the binary. Only startup and log truncation need this method.
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Pair>> {
         let Some(mut last) = self.range(from, to, 1)?.pop() else {
             return Ok(None);
