@@ -57,7 +57,7 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     // wait for the membership change to complete, because until then a quorum of the previous voters is needed
     eventually("the voters have changed once more", TIMEOUT, || {
         let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
-        let step = "Vote({NodeId(1), NodeId(2), NodeId(3)})";
+        let step = "SetVoters({NodeId(1), NodeId(2), NodeId(3)})";
         let changes = logs.iter().map(|log| log.matches(step).count());
         (changes.sum::<usize>() >= 2).then_some(())
     });
