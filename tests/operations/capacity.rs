@@ -70,6 +70,9 @@ mod nightly {
         assert_reaches(&mut cluster, &["memory"], 1.0, |cluster| {
             join(cluster, "node.memory_limit_bytes=67108864")
         });
+        // A node above its memory limit refuses agents, so it restarts without the limit.
+        cluster.stop(2);
+        cluster.start(2, &[]);
         let many_agents = assert_reaches(&mut cluster, &["files"], 0.9, |cluster| {
             let pid = cluster.node(2).pid();
             let open = std::fs::read_dir(format!("/proc/{pid}/fd"))
