@@ -36,7 +36,7 @@ async fn probes_and_metrics_move_to_their_own_listener() {
     let output = status.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8(output.stdout).unwrap();
-    assert!(!printed.contains("metrics.listen"), "{printed}");
+    assert!(!printed.contains("returned no report"), "{printed}");
     let anonymous = client.get(format!("{}/health/ready", node.admin_url));
     assert_eq!(anonymous.send().await.unwrap().status(), 401);
 }

@@ -177,8 +177,8 @@ impl Client {
         Ok(self.call(call).await?.body)
     }
 
-    /// Requests a health probe and returns the response, whatever its HTTP status. Probes are outside `/api/v1` and
-    /// need no token. Returns `None` if the server does not serve probes at this address.
+    /// Requests a health probe and returns the response, whatever its HTTP status. Probes are outside `/api/v1`.
+    /// Returns `None` if the response is not a health report, for example because it comes from a proxy.
     pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<RestResponse>, ClientError> {
         let call = Call::get(&[]);
         let response = self.send(&call, path, None).await?;

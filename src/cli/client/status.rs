@@ -66,7 +66,7 @@ fn status_text(response: &Value, _: &RenderOptions) -> String {
         Some(_) => lines.push(("status", health_text(response))),
         None => lines.push((
             "status",
-            "unknown: `metrics.listen` moves health to its own address".to_owned(),
+            "unknown: `/health/ready` returned no report".to_owned(),
         )),
     }
     if let Some(error) = response.pointer("/cluster_error").and_then(Value::as_str) {
@@ -230,6 +230,18 @@ mod tests {
         assert_eq!(
             status_text(&response, &OPTIONS),
             "node     http://h\nstatus   ok\ncluster  not known: no token\n"
+        );
+    }
+
+    #[test]
+    fn a_missing_readiness_report_is_named() {
+        let response = json!({
+            "url": "http://h", "ready": null, "cluster": {}, "cluster_error": null,
+        });
+        let text = status_text(&response, &OPTIONS);
+        assert!(
+            text.contains("unknown: `/health/ready` returned no report\n"),
+            "{text}"
         );
     }
 }
