@@ -209,7 +209,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     assert_refused(
         &cluster,
         &["promote", "2"],
-        "2 voters survive the loss of 0, as 1 do",
+        "2 voters would tolerate no more failures than 1",
     );
     assert_refused(
         &cluster,

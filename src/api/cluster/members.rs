@@ -302,11 +302,10 @@ fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Re
         return Err(Problem::new(Code::VotersLimit, detail));
     }
     if after.is_multiple_of(2) {
-        let survives = (before.max(1) - 1) / 2;
         return Err(Problem::new(
             Code::VotersLimit,
             format_args!(
-                "{after} voters survive the loss of {survives}, as {before} do: the node is \
+                "{after} voters would tolerate no more failures than {before}: the node is \
                  promoted automatically once another one joins"
             ),
         ));

@@ -263,7 +263,7 @@ async fn the_number_of_voters_stays_odd() {
         refused["detail"]
             .as_str()
             .expect("the field should be a string")
-            .starts_with("2 voters survive the loss of 0"),
+            .starts_with("2 voters would tolerate no more failures than 1:"),
         "{refused}"
     );
     app.add_members(2, 1);
