@@ -68,14 +68,6 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
         .map(|stream| stream.id.0)
         .collect();
     assert_eq!(streams, [1, 2]);
-    let latest = spool
-        .latest()
-        .expect("the read should succeed")
-        .expect("the value should exist");
-    assert_eq!(
-        (latest.at_ms, latest.stream, latest.seq),
-        (3, StreamId(2), 1)
-    );
 }
 
 /// A killed process may leave unflushed events. Opening the spool flushes them, so only durable events are exported.

@@ -121,10 +121,6 @@ pub(super) fn decode_ordinal(value: &[u8]) -> io::Result<u32> {
     reader.end().map(|()| ordinal)
 }
 
-pub(super) fn event_range() -> (Vec<u8>, Vec<u8>) {
-    prefix_range(EVENTS)
-}
-
 /// Returns the key of an event. It sorts before all parts of the event.
 pub(super) fn event_key(location: EventLocation) -> Vec<u8> {
     key(

@@ -16,7 +16,6 @@ use super::keys::{self, EventLocation, SentCursor, Totals};
 use super::shrink::ShrinkState;
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::history::event::StreamId;
-use crate::history::query::Position;
 use crate::kv::{Kv, Op};
 use crate::parts;
 
@@ -182,28 +181,6 @@ impl Spool {
             .first()
             .map(|(key, _)| keys::decode_time_key(key).map(|(at_ms, _)| at_ms))
             .transpose()
-    }
-
-    /// Returns the position of the last flushed event.
-    ///
-    /// # Errors
-    /// Fails if the store fails.
-    pub fn latest(&self) -> io::Result<Option<Position>> {
-        let end = keys::event_key(EventLocation {
-            ordinal: self.ordinal,
-            seq: self.flushed() + 1,
-        });
-        let Some((key, _)) = self.kv.last(&keys::event_range().0, &end)? else {
-            return Ok(None);
-        };
-        let location = keys::event_location(&key)?;
-        // the result is also `None` if the event is removed concurrently
-        let (event, stream) = (self.event(location)?, self.stream(location.ordinal)?);
-        Ok(event.zip(stream).map(|(event, stream)| Position {
-            at_ms: event.at_ms,
-            stream: stream.id,
-            seq: location.seq,
-        }))
     }
 
     /// Returns the stream with this ordinal.
