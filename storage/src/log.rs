@@ -71,11 +71,16 @@ fn entry_key(index: u64) -> Vec<u8> {
     key
 }
 
+/// Returns the index in the key of an entry or of one of its parts.
+fn entry_index(key: &[u8]) -> Option<u64> {
+    let index = key.get(1..ENTRY_KEY_BYTES)?.try_into().ok()?;
+    Some(u64::from_be_bytes(index))
+}
+
 /// Returns the index of the last flushed entry on `disk`, if there is one.
 pub fn durable_index(disk: &CrashKv) -> Option<u64> {
     let (key, _) = disk.last_durable(&[ENTRIES], &[ENTRIES_END])?;
-    let index = key.get(1..ENTRY_KEY_BYTES)?.try_into().ok()?;
-    Some(u64::from_be_bytes(index))
+    entry_index(&key)
 }
 
 impl Log {
@@ -182,15 +187,32 @@ impl Log {
         Ok(entries)
     }
 
+    /// Returns the index of the last entry from the index `from` (inclusive) to the key `to` (exclusive).
+    fn last_index(&self, from: u64, to: &[u8]) -> io::Result<Option<u64>> {
+        let Some((key, _)) = self.kv.last(&entry_key(from), to)? else {
+            return Ok(None);
+        };
+        let index =
+            entry_index(&key).ok_or_else(|| io::Error::other("a key of the log has no index"))?;
+        Ok(Some(index))
+    }
+
     /// Removes the entries from `from` on, starting with the last one. Each entry is removed atomically, so a crash
     /// leaves a log without gaps and without partial entries.
     fn remove_from(&self, from: u64) -> io::Result<()> {
-        let from = entry_key(from);
         let mut to = vec![ENTRIES_END];
         let mut ops = Vec::new();
-        while let Some((last, _)) = self.kv.last(&from, &to)? {
-            let entry = last.get(..ENTRY_KEY_BYTES).unwrap_or(&last).to_vec();
+        let mut next = self.last_index(from, &to)?;
+        while let Some(index) = next {
+            let entry = entry_key(index);
             let parts = self.kv.range(&entry, &to, BATCH_OPS_MAX)?;
+            // `Kv::last` is slow, so search again only if an index is missing. That happens before the first entry,
+            // where an interrupted purge may have left much older ones.
+            next = if parts.is_empty() {
+                self.last_index(from, &entry)?
+            } else {
+                (index > from).then(|| index - 1)
+            };
             if ops.len() + parts.len() > PURGE_OPS {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
@@ -338,9 +360,12 @@ impl RaftLogStorage<TypeConfig> for Log {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use ampora_raft::proposal::{Origin, Proposal};
 
     use super::*;
+    use crate::kv::Pair;
     use crate::store::{Store, StoreOptions};
 
     /// Replays `(term, index)` entries after index 5 of term 1, with index 6 known to be committed.
@@ -381,5 +406,77 @@ mod tests {
         assert_eq!(replay(&[(1, 5), (1, 6), (2, 7)]).unwrap(), (vec![6, 7], 1));
         assert_eq!(replay(&[(0, 5), (0, 6)]).unwrap(), (vec![], 0));
         assert!(replay(&[(1, 7)]).is_err());
+    }
+
+    /// A store that counts the calls of [`Kv::last`].
+    #[derive(Debug, Default)]
+    struct CountingKv {
+        disk: CrashKv,
+        searches: AtomicUsize,
+    }
+
+    impl Kv for CountingKv {
+        fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+            self.disk.get(key)
+        }
+
+        fn range(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Pair>> {
+            self.disk.range(from, to, limit)
+        }
+
+        fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Pair>> {
+            self.searches.fetch_add(1, Ordering::Relaxed);
+            self.disk.last(from, to)
+        }
+
+        fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
+            self.disk.batch(ops)
+        }
+
+        fn flush(&self) -> io::Result<()> {
+            self.disk.flush()
+        }
+    }
+
+    /// Stores entries of three parts each, and removes those from `from` on without flushing the removal.
+    fn truncated(indexes: impl IntoIterator<Item = u64>, from: u64) -> Arc<CountingKv> {
+        let kv = Arc::new(CountingKv::default());
+        let mut ops = Vec::new();
+        for index in indexes {
+            parts::put_new(&mut ops, &entry_key(index), &[0; 9000]).unwrap();
+        }
+        kv.batch(ops).unwrap();
+        kv.flush().unwrap();
+        let (flusher, _) = Flusher::manual(kv.clone());
+        Log::new(kv.clone(), flusher).remove_from(from).unwrap();
+        kv
+    }
+
+    /// Returns the indexes of the stored entries. Panics if an entry is incomplete.
+    fn stored_indexes(disk: &CrashKv) -> Vec<u64> {
+        let mut indexes = Vec::new();
+        let walked = parts::walk(disk, &[ENTRIES], &[ENTRIES_END], |key, _| {
+            indexes.extend(entry_index(key));
+            Ok(true)
+        });
+        walked.unwrap();
+        indexes
+    }
+
+    #[test]
+    fn truncation_searches_once_and_removes_whole_entries_from_the_end() {
+        let kv = truncated(1..=200, 11);
+        assert_eq!(kv.searches.load(Ordering::Relaxed), 1);
+        assert_eq!(stored_indexes(&kv.disk), Vec::from_iter(1..=10_u64));
+        // the first batch holds as many whole entries as fit into `PURGE_OPS`
+        let interrupted = kv.disk.after_crash(1);
+        assert_eq!(stored_indexes(&interrupted), Vec::from_iter(1..=30_u64));
+    }
+
+    #[test]
+    fn truncation_skips_missing_indexes() {
+        let kv = truncated([3, 4, 1000, 1001], 0);
+        assert!(stored_indexes(&kv.disk).is_empty());
+        assert_eq!(kv.searches.load(Ordering::Relaxed), 3);
     }
 }
