@@ -50,6 +50,7 @@ fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
 }
 
 /// Checks that WebSocket connections and polls pass through the proxy, and that the client's address is logged.
+/// Every poll has a forged `X-Forwarded-For`, which must have no effect.
 async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
     let settings = tls_config(&home.authority.pem, &[&TLS13]);
@@ -61,8 +62,9 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
 
     let client = proxied_client(home, name, port);
     let url = format!("https://{name}:{port}");
+    let forged = [("x-forwarded-for", "203.0.113.1")];
     for number in 2..6 {
-        let response = poll(&client, &url, first_message(number), &[])
+        let response = poll(&client, &url, first_message(number), &forged)
             .await
             .unwrap();
         assert_eq!(
@@ -71,9 +73,9 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
         );
     }
     let oversized = vec![0; 10_485_761];
-    let refused = poll(&client, &url, oversized, &[]).await.unwrap();
+    let refused = poll(&client, &url, oversized, &forged).await.unwrap();
     assert_eq!(refused.status(), 413, "the response comes from the node");
-    let response = poll(&client, &url, vec![0xff; 3], &[]).await.unwrap();
+    let response = poll(&client, &url, vec![0xff; 3], &forged).await.unwrap();
     assert_eq!(response.status(), 200);
     wait_for_client_log(node, "127.0.0.9", "a poll is malformed");
     socket.request(1).await;
