@@ -197,6 +197,30 @@ fn messages_that_nest_too_deeply_are_rejected() {
     }
 }
 
+/// C-117, C-261.
+#[test]
+fn a_component_tree_that_nests_too_deeply_is_rejected() {
+    let decode = |levels: usize| {
+        let mut details = wire::ComponentDetails::default();
+        for _ in 1..levels {
+            details = wire::ComponentDetails {
+                sub_component_map: [("c".to_owned(), details)].into(),
+                ..Default::default()
+            };
+        }
+        let message = wire::AgentToServer {
+            available_components: Some(wire::AvailableComponents {
+                components: [("c".to_owned(), details)].into(),
+                ..Default::default()
+            }),
+            ..heartbeat()
+        };
+        websocket(&[&[0x00], &body(&message)])
+    };
+    assert!(decode(30).is_ok());
+    assert_rejected(decode(200), MalformedReason::Protobuf, UID.as_bytes());
+}
+
 /// C-313, C-314, C-316, C-318.
 #[test]
 fn unknown_fields_unknown_values_and_any_order_are_accepted() {
