@@ -50,6 +50,8 @@ pub(super) struct FrameReader<S> {
     has_more_frames: bool,
     /// The current message's share of the memory budget. It is allocated only for large messages.
     reservation: Option<Box<Reservation>>,
+    /// Whether the last read had to wait for the memory budget.
+    is_waiting_for_budget: bool,
 }
 
 impl<S> FrameReader<S> {
@@ -64,6 +66,7 @@ impl<S> FrameReader<S> {
             message_bytes: 0,
             has_more_frames: false,
             reservation: None,
+            is_waiting_for_budget: false,
         }
     }
 
@@ -91,9 +94,9 @@ impl<S> FrameReader<S> {
         self.has_more_frames || !matches!(self.frame, FramePosition::Header(_, 0))
     }
 
-    /// Whether the current message is large enough to have a reservation, and so may be waiting for the memory budget.
-    pub(super) fn has_reservation(&self) -> bool {
-        self.reservation.is_some()
+    /// Whether the current message is waiting for the memory budget rather than for its sender.
+    pub(super) fn is_waiting_for_budget(&self) -> bool {
+        self.is_waiting_for_budget
     }
 
     /// Copies from `source` to `buf` up to the end of the frame. Returns the number of bytes.
@@ -160,7 +163,9 @@ impl<S> FrameReader<S> {
         let reservation = self
             .reservation
             .get_or_insert_with(|| Box::new(budget.reservation()));
-        reservation.poll_reserve(self.message_bytes, cx)
+        let reserved = reservation.poll_reserve(self.message_bytes, cx);
+        self.is_waiting_for_budget = reserved.is_pending();
+        reserved
     }
 }
 
@@ -255,6 +260,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for FrameReader<S> {
 mod tests {
     use std::time::Duration;
 
+    use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -397,11 +403,26 @@ mod tests {
         assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
         let blocked_read =
             tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
-        assert!(blocked_read.await.is_err() && reader.has_reservation());
+        assert!(blocked_read.await.is_err() && reader.is_waiting_for_budget());
         drop(other);
         assert_eq!(read_once(&mut reader, 256).await, 256);
+        assert!(!reader.is_waiting_for_budget());
         reader.message_done();
         read_once(&mut reader, 256).await;
-        assert!(!reader.has_reservation());
+        assert!(reader.reservation.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_slow_sender_of_a_large_message_does_not_wait_for_the_budget() {
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
+        client
+            .write_all(&frame(0x82, &[0; 100_000])[..14])
+            .await
+            .expect("the write should succeed");
+        assert_eq!(read_once(&mut reader, 256).await, 14, "the header");
+        assert!(read_once(&mut reader, 256).now_or_never().is_none());
+        assert!(reader.is_inside_message() && reader.reservation.is_some());
+        assert!(!reader.is_waiting_for_budget());
     }
 }

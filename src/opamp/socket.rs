@@ -261,7 +261,7 @@ where
         } else if self.unfinished_intervals < QUIET_INTERVALS_MAX {
             self.unfinished_intervals += 1;
         } else {
-            rejected(if reader.has_reservation() {
+            rejected(if reader.is_waiting_for_budget() {
                 RejectReason::Overload
             } else {
                 RejectReason::Malformed
