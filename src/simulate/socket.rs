@@ -302,7 +302,7 @@ impl SocketAgents {
     fn receive(&mut self, plan: &SimulationPlan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
-            count(&stats.failed_connects);
+            count(&stats.undecodable);
             return Vec::new();
         };
         let is_unsolicited = message.remote_config.is_some() && self.send_times_us.is_empty();
@@ -352,5 +352,33 @@ fn period(plan: &SimulationPlan) -> Duration {
         | Profile::Silent => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undecodable_message_is_not_a_failed_connect() {
+        let plan = SimulationPlan {
+            urls: Vec::new(),
+            agents: 0,
+            per_socket: 1,
+            profile: Profile::Idle,
+            connects_per_second: 1,
+            heartbeat: Duration::from_secs(30),
+            in_flight: 1,
+            effective_bytes: 0,
+            resume: false,
+            labels: Vec::new(),
+            seed: 1,
+        };
+        let stats = RunStats::new();
+        let mut agents = SocketAgents::new(std::iter::empty());
+        assert!(agents.receive(&plan, &stats, &[0x00, 0xFF]).is_empty());
+        let summary = stats.summary(0, None);
+        assert_eq!(summary.messages_undecodable, 1);
+        assert_eq!(summary.connects_failed, 0);
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct RunStats {
     pub(super) lost: AtomicU64,
     pub(super) sent: AtomicU64,
     pub(super) replies: AtomicU64,
+    /// Messages from the server that could not be decoded.
+    pub(super) undecodable: AtomicU64,
     pub(super) offers: AtomicU64,
     pub(super) bad_offers: AtomicU64,
     pub(super) restarts: AtomicU64,
@@ -48,6 +50,7 @@ impl RunStats {
             lost: zero(),
             sent: zero(),
             replies: zero(),
+            undecodable: zero(),
             offers: zero(),
             bad_offers: zero(),
             restarts: zero(),
@@ -88,6 +91,7 @@ impl RunStats {
             connects_failed: read(&self.failed_connects),
             connections_lost: read(&self.lost),
             messages_sent: read(&self.sent),
+            messages_undecodable: read(&self.undecodable),
             replies: read(&self.replies),
             replies_refusing: read(&self.error_replies),
             offers_applied: read(&self.offers),
@@ -122,6 +126,8 @@ pub struct SimulationSummary {
     pub connections_lost: u64,
     /// Messages sent by agents.
     pub messages_sent: u64,
+    /// Messages from the server that could not be decoded.
+    pub messages_undecodable: u64,
     /// Replies received from the server.
     pub replies: u64,
     /// Replies that contained an error.

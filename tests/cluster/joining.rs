@@ -120,10 +120,11 @@ fn assert_undisturbed(summary: &SimulationSummary) {
         summary.connections_lost,
         summary.connects_failed,
         summary.connects_refused,
+        summary.messages_undecodable,
         summary.replies_refusing,
         summary.renamed,
     ];
-    assert_eq!(faults, [0; 5], "{summary:?}");
+    assert_eq!(faults, [0; 6], "{summary:?}");
 }
 
 /// Waits until the clients have made this number of additional changes.

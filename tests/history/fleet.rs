@@ -98,8 +98,9 @@ fn assert_undisturbed(summary: &SimulationSummary) {
         summary.connections_lost,
         summary.connects_failed,
         summary.connects_refused,
+        summary.messages_undecodable,
         summary.replies_refusing,
         summary.renamed,
     ];
-    assert_eq!(faults, [0; 5], "{summary:?}");
+    assert_eq!(faults, [0; 6], "{summary:?}");
 }

@@ -112,4 +112,5 @@ fn simulated_agents_can_connect_by_wss() {
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap();
     assert_eq!(summary["sockets_connected"], 20, "{summary:#}");
     assert_eq!(summary["connects_failed"], 0, "{summary:#}");
+    assert_eq!(summary["messages_undecodable"], 0, "{summary:#}");
 }
