@@ -48,7 +48,7 @@ number! {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
 
-/// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body as a file.
+/// SHA-256 of a body, which is a large report of an agent. The node that owns the agent stores the body on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
 

@@ -1,4 +1,4 @@
-//! Stores *bodies* in files. A body is a large report of an agent, such as its effective configuration or health tree.
+//! Stores *bodies* on disk. A body is a large report of an agent, such as its effective configuration or health tree.
 //!
 //! A background thread does the writing, and unwritten bodies are served from memory. If the
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_storage::bodies::{Bodies, BodySweep};
@@ -29,6 +29,9 @@ const JOBS_MAX: usize = 16_384;
 
 /// The backlog size above which callers write bodies themselves.
 const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// How long the writer waits for more jobs. Waking it costs more than writing a small body.
+const LINGER: Duration = Duration::from_millis(5);
 
 /// The reported bodies of the agents of this node.
 #[derive(Clone, Debug)]
@@ -96,7 +99,7 @@ impl ReportedBodies {
         self.write(hash, body);
         for hash in replaced {
             if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
-                self.inner.remove(hash);
+                run_inline(|| self.inner.remove(hash));
             }
         }
         Some(hash)
@@ -110,7 +113,7 @@ impl ReportedBodies {
             }
             if backlog.bytes + body.len() > BACKLOG_BYTES_MAX {
                 drop(backlog);
-                self.inner.write_inline(&body);
+                run_inline(|| self.inner.write(&body));
                 return;
             }
             backlog.bytes += body.len();
@@ -119,7 +122,7 @@ impl ReportedBodies {
         match self.jobs.try_send(BodyJob::Write(hash)) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                self.inner.write_from_backlog(hash);
+                run_inline(|| self.inner.write_from_backlog(hash));
             }
         }
     }
@@ -163,16 +166,6 @@ impl BodyWriter {
         }
     }
 
-    /// Writes on the caller's thread, which slows down only that connection.
-    fn write_inline(&self, body: &[u8]) {
-        let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
-        if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
-            tokio::task::block_in_place(|| self.write(body));
-        } else {
-            self.write(body);
-        }
-    }
-
     /// Writes a body unless disk space is low; the remaining space is reserved for the log. A lost
     /// body can be requested from the agent again.
     fn write(&self, body: &[u8]) {
@@ -201,11 +194,24 @@ impl BodyWriter {
     }
 }
 
+/// Runs a job on the caller's thread. The runtime moves its other tasks away, so that only one connection is delayed.
+fn run_inline(job: impl FnOnce()) {
+    let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
+    if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
+        tokio::task::block_in_place(job);
+    } else {
+        job();
+    }
+}
+
 fn run_jobs(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
-    while let Ok(job) = jobs.recv() {
-        match job {
-            BodyJob::Write(hash) => inner.write_from_backlog(hash),
-            BodyJob::Remove(hash) => inner.remove(hash),
+    while let Ok(first) = jobs.recv() {
+        std::thread::park_timeout(LINGER);
+        for job in std::iter::once(first).chain(jobs.try_iter()) {
+            match job {
+                BodyJob::Write(hash) => inner.write_from_backlog(hash),
+                BodyJob::Remove(hash) => inner.remove(hash),
+            }
         }
     }
 }
@@ -216,8 +222,6 @@ fn count_dropped(reason: &'static str) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
@@ -285,7 +289,7 @@ mod tests {
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"fine"));
-        assert_eq!(wait_for_files(&dir, &bodies, 0).await, [0_u64; 0]);
+        wait_for_files(&dir, &bodies, 0).await;
         let hash = hash.expect("the body should be within the rate limit");
         assert_eq!(bodies.get(hash).expect("reading should succeed"), None);
     }

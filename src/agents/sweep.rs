@@ -1,4 +1,4 @@
-//! Periodically deletes the files of large agent reports (bodies) that no agent record refers to.
+//! Periodically deletes the large agent reports (bodies) that no agent record refers to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::server::AgentServer;
 const PERIOD: Duration = Duration::from_secs(300);
 
 /// The age that a file must reach before it is deleted. A younger file may belong to a report that is not committed
-/// yet.
+/// yet. Packed bodies survive two sweeps instead, which takes equally long.
 const AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The maximum total size of a node's bodies. Above it, the oldest bodies are deleted, and are requested from their

@@ -4,7 +4,8 @@
 //! committed yet. Files from before this process started are left to the sweep, because other
 //! records may refer to them. This module does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::AgentRecord;
@@ -68,10 +69,16 @@ impl BodyReporter {
 /// The bodies of each agent, and the files that this process created for them.
 #[derive(Debug, Default)]
 pub(super) struct BodyTracker {
-    agents: BTreeMap<InstanceUid, AgentBodies>,
-    /// Reference counts by hash.
-    ref_counts: BTreeMap<BodyHash, u32>,
-    created: BTreeSet<BodyHash>,
+    agents: HashMap<InstanceUid, AgentBodies>,
+    bodies: HashMap<BodyHash, TrackedBody>,
+}
+
+/// A body that an agent refers to, or that this process stored and has not deleted yet.
+#[derive(Debug, Default)]
+struct TrackedBody {
+    references: u32,
+    /// Whether this process stored the body, and no record of a departed agent can refer to it.
+    is_deletable: bool,
 }
 
 /// The bodies of one agent.
@@ -105,21 +112,25 @@ impl BodyTracker {
             return None;
         }
         let (kind, hash) = body;
+        agent_bodies.bodies.reserve_exact(1);
         agent_bodies.bodies.push(body);
-        *self.ref_counts.entry(hash).or_default() += 1;
+        self.bodies.entry(hash).or_default().references += 1;
         let replaced = agent_bodies.take_superseded(kind, reporter.recorded_body(kind));
         Some(self.release(replaced))
     }
 
     /// Records that this process created the file for `hash`.
     pub(super) fn mark_created(&mut self, hash: BodyHash) {
-        self.created.insert(hash);
+        self.bodies.entry(hash).or_default().is_deletable = true;
     }
 
     /// Stops tracking a file if this process created it and it is unreferenced. Returns whether it
     /// may be deleted.
     pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> bool {
-        !self.ref_counts.contains_key(&hash) && self.created.remove(&hash)
+        match self.bodies.entry(hash) {
+            Entry::Occupied(body) if body.get().references == 0 => body.remove().is_deletable,
+            Entry::Occupied(_) | Entry::Vacant(_) => false,
+        }
     }
 
     /// Stops tracking agents that left this node. Their files are left to the sweep, because their
@@ -134,21 +145,19 @@ impl BodyTracker {
             keep
         });
         for (_, hash) in &departed {
-            self.created.remove(hash);
+            self.bodies.entry(*hash).or_default().is_deletable = false;
         }
         self.release(departed);
-        let ref_counts = &self.ref_counts;
-        self.created.retain(|hash| ref_counts.contains_key(hash));
+        self.bodies.retain(|_, body| body.references > 0);
     }
 
     /// Decrements reference counts and returns the bodies that reach zero.
     fn release(&mut self, bodies: Vec<(BodyKind, BodyHash)>) -> Vec<BodyHash> {
         let mut released = Vec::new();
         for (_, hash) in bodies {
-            let agents = self.ref_counts.entry(hash).or_default();
-            *agents = agents.saturating_sub(1);
-            if *agents == 0 {
-                self.ref_counts.remove(&hash);
+            let body = self.bodies.entry(hash).or_default();
+            body.references = body.references.saturating_sub(1);
+            if body.references == 0 {
                 released.push(hash);
             }
         }
@@ -259,9 +268,9 @@ mod tests {
             [3, 4, 5, 6, 7, 8].map(hash),
             "the record of agent 2 may still refer to body 1 or 2"
         );
-        assert_eq!((tracker.agents.len(), tracker.ref_counts.len()), (1, 2));
+        assert_eq!((tracker.agents.len(), tracker.bodies.len()), (1, 2));
         tracker.retain(|_| false);
-        assert!(tracker.ref_counts.is_empty() && tracker.created.is_empty());
+        assert!(tracker.bodies.is_empty());
     }
 
     #[test]

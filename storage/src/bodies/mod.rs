@@ -1,0 +1,156 @@
+//! Stores the large reports of agents, called *bodies*, under their SHA-256.
+//!
+//! Small bodies share *packs*, and each large body is a file of its own. Writes are not flushed and a damaged body is
+//! treated as missing, because the agent can report a lost body again.
+
+mod files;
+mod pack;
+mod packs;
+
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use ampora_raft::ids::BodyHash;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+
+use self::files::BodyFiles;
+use self::packs::Packs;
+
+/// The size of the largest body that is stored in a pack. Creating a file costs more than writing this many bytes.
+const PACKED_BYTES_MAX: usize = 16 * 1024;
+
+/// The bodies of one node. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Bodies {
+    dir: PathBuf,
+    files: Arc<BodyFiles>,
+    packs: Arc<Mutex<Packs>>,
+}
+
+/// The numbers of bodies that [`Bodies::sweep`] kept and removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BodySweep {
+    /// Bodies that were kept.
+    pub kept: u64,
+    /// Total size of the kept bodies.
+    pub kept_bytes: u64,
+    /// Bodies that were removed.
+    pub removed: u64,
+}
+
+impl Bodies {
+    /// Opens the directory, creates it if necessary, and removes temporary files of an earlier process.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be created or read.
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        create_private_dir(dir)?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            files: Arc::new(BodyFiles::open(dir)?),
+            packs: Arc::new(Mutex::new(Packs::open(dir)?)),
+        })
+    }
+
+    /// Returns the hash that names a body.
+    pub fn hash(body: &[u8]) -> BodyHash {
+        BodyHash(Sha256::digest(body).into())
+    }
+
+    /// Returns the directory that holds the bodies.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Stores a body, or only marks it as recent if it is already stored. Returns the hash of the body, and whether
+    /// the body is new.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be written.
+    pub fn put(&self, body: &[u8]) -> io::Result<(BodyHash, bool)> {
+        let hash = Self::hash(body);
+        let is_new = if body.len() <= PACKED_BYTES_MAX {
+            self.packs.lock().put(hash, body)?
+        } else {
+            self.files.put(hash, body)?
+        };
+        Ok((hash, is_new))
+    }
+
+    /// Removes a body that [`Bodies::put`] reported as new. It is not an error if the body is not stored.
+    ///
+    /// # Errors
+    /// Fails if the disk fails.
+    pub fn remove(&self, hash: BodyHash) -> io::Result<()> {
+        // Version 0.2.0 may have stored the same small body as a file. Other records can refer to that file.
+        if self.packs.lock().remove(hash)? {
+            return Ok(());
+        }
+        self.files.remove(hash)
+    }
+
+    /// Returns a body, or `None` if it is missing or its content does not match its hash.
+    ///
+    /// # Errors
+    /// Fails if the body exists but cannot be read.
+    pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
+        let packed = self.packs.lock().get(hash)?;
+        packed.map_or_else(|| self.files.get(hash), |body| Ok(Some(body)))
+    }
+
+    /// Removes the bodies for which `keep` returns false, unless they were stored recently.
+    ///
+    /// A file is recent if it is not older than `older_than`. Packs record no times, so a packed body is removed by the
+    /// third sweep in a row that does not keep it.
+    ///
+    /// If the remaining bodies exceed `bytes_max`, the oldest of them are removed as well. Packs may use half of that
+    /// limit.
+    ///
+    /// # Errors
+    /// Fails if the disk fails.
+    pub fn sweep(
+        &self,
+        bytes_max: u64,
+        older_than: SystemTime,
+        keep: impl Fn(BodyHash) -> bool,
+    ) -> io::Result<BodySweep> {
+        let packed = self.packs.lock().sweep(bytes_max / 2, &keep);
+        let bytes_left = bytes_max.saturating_sub(packed.kept_bytes);
+        let files = self.files.sweep(bytes_left, older_than, &keep)?;
+        // Rewriting needs free space, so it comes last. The lock is released after each pack.
+        let stale = self.packs.lock().stale();
+        for number in stale {
+            self.packs.lock().rewrite(number)?;
+        }
+        Ok(BodySweep {
+            kept: packed.kept + files.kept,
+            kept_bytes: packed.kept_bytes + files.kept_bytes,
+            removed: packed.removed + files.removed,
+        })
+    }
+}
+
+/// Creates a directory that only this user can read, because bodies can contain secrets.
+fn create_private_dir(dir: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(dir)
+}
+
+/// Removes a file. It is not an error if the file does not exist.
+fn remove_file(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+fn log_damage(hash: BodyHash) {
+    tracing::warn!(body.hash = %hash, "a stored configuration body was damaged and has been removed");
+}
+
+#[cfg(test)]
+mod tests;
