@@ -4,13 +4,12 @@
 //! with the index of that entry. Repeated changes of a row are merged, and rows that are not written yet are read
 //! from memory.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
-use ampora_raft::fleet::Fleet;
 use ampora_raft::rows::{Row, RowKey};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -23,7 +22,7 @@ use self::keys::{generation_key, in_memory_ranges, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
-use crate::kv::{BATCH_OPS_MAX, FatalErrorHandler, Kv};
+use crate::kv::{BATCH_OPS_MAX, FatalErrorHandler, Kv, Op};
 use crate::parts;
 
 /// Maximum number of rows in a segment, and therefore in one log entry.
@@ -85,8 +84,9 @@ struct PendingRows {
 #[derive(Debug)]
 struct Segment {
     state: AppliedState,
-    fleet: Fleet,
-    dirty: BTreeSet<RowKey>,
+    feature_level: u16,
+    /// The changed rows of the fleet. Keeping the whole fleet instead would pin an old copy of each changed index.
+    dirty: BTreeMap<RowKey, Option<Row>>,
     puts: BTreeMap<RowKey, Option<Row>>,
     bytes: usize,
     /// Upper bound on the number of store operations that are needed to write the rows in `dirty`.
@@ -308,16 +308,17 @@ impl Shared {
     /// Writes one segment as an atomic batch. Disk-only rows go into earlier batches, which is safe because nothing
     /// reads them from the store until the batch that refers to them is written.
     fn write(&self, segment: &Segment, generation: u32) -> io::Result<()> {
-        self.raise_format(segment.fleet.meta().feature_level)?;
+        self.raise_format(segment.feature_level)?;
         let mut ops = Vec::new();
-        for (key, row) in &segment.puts {
+        let add = |ops: &mut Vec<Op>, key, row: &Option<Row>| {
             let name = row_key(generation, key);
             match row {
-                Some(row) => {
-                    parts::put(&*self.kv, &mut ops, &name, &encode(EnvelopeKind::Row, row)?)?
-                }
-                None => parts::remove(&*self.kv, &mut ops, &name)?,
+                Some(row) => parts::put(&*self.kv, ops, &name, &encode(EnvelopeKind::Row, row)?),
+                None => parts::remove(&*self.kv, ops, &name),
             }
+        };
+        for (key, row) in &segment.puts {
+            add(&mut ops, key, row)?;
             if ops.len() > BATCH_OPS_MAX / 2 {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
@@ -325,19 +326,8 @@ impl Shared {
         if !ops.is_empty() {
             self.kv.batch(std::mem::take(&mut ops))?;
         }
-        for key in &segment.dirty {
-            let name = row_key(generation, key);
-            match segment.fleet.row(key) {
-                Some(row) => {
-                    parts::put(
-                        &*self.kv,
-                        &mut ops,
-                        &name,
-                        &encode(EnvelopeKind::Row, &row)?,
-                    )?;
-                }
-                None => parts::remove(&*self.kv, &mut ops, &name)?,
-            }
+        for (key, row) in &segment.dirty {
+            add(&mut ops, key, row)?;
         }
         let head = RowsHeader {
             generation,
@@ -405,11 +395,13 @@ impl RowStore for Rows {
         let ops: usize = change.dirty.iter().map(ops_max).sum();
         pending.bytes += bytes;
         pending.puts.extend(change.puts.iter().cloned());
+        let (fleet, keys) = (&change.fleet, change.dirty.iter());
+        let dirty = keys.map(|key| (key.clone(), fleet.row(key)));
         match pending.segments.back_mut() {
             Some(last) if last.has_space_for(&change, bytes, ops) => {
                 last.state = change.state;
-                last.fleet = change.fleet;
-                last.dirty.extend(change.dirty);
+                last.feature_level = fleet.meta().feature_level;
+                last.dirty.extend(dirty);
                 last.puts.extend(change.puts);
                 last.bytes += bytes;
                 last.ops += ops;
@@ -417,8 +409,8 @@ impl RowStore for Rows {
             Some(_) | None => {
                 pending.segments.push_back(Segment {
                     state: change.state,
-                    fleet: change.fleet,
-                    dirty: change.dirty.into_iter().collect(),
+                    feature_level: fleet.meta().feature_level,
+                    dirty: dirty.collect(),
                     puts: change.puts.into_iter().collect(),
                     bytes,
                     ops,

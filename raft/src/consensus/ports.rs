@@ -63,7 +63,7 @@ impl AppliedState {
 pub struct EntryChanges {
     /// The state after the entry.
     pub state: AppliedState,
-    /// The fleet after the entry. Rows in memory are encoded from it when they are written.
+    /// The fleet after the entry. It holds the new values of the rows in `dirty`.
     pub fleet: Fleet,
     /// The keys of the in-memory rows that the entry changed or removed.
     pub dirty: Vec<RowKey>,

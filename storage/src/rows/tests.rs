@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::sync_channel;
 
-use ampora_raft::fleet::Applied;
+use ampora_raft::fleet::{Applied, Fleet};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{CreateVersion, Entry, Origin, Proposal, StageBody};
 use ampora_raft::records::FileMeta;
@@ -215,4 +215,23 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
 
 fn reopen_rows(kv: &CrashKv) -> Arc<Rows> {
     writer(kv, ignore_errors()).rows
+}
+
+#[test]
+fn waiting_rows_do_not_keep_an_old_fleet_in_memory() {
+    let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
+    let (flusher, _manual) = Flusher::manual(kv.clone());
+    let mut fixture = Fixture {
+        fleet: Fleet::default(),
+        index: 0,
+        rows: Rows::manual(kv, flusher, None, ignore_errors()).unwrap(),
+    };
+    let unchanged_row = match fixture.fleet.row(&RowKey::Meta) {
+        Some(Row::Meta(meta)) => Arc::downgrade(&meta),
+        other => panic!("{other:?}"),
+    };
+    fixture.stage(vec![RowKey::Downtime], Vec::new());
+    fixture.fleet = Fleet::default();
+    assert_eq!(fixture.rows.shared.pending.lock().segments.len(), 1);
+    assert_eq!(unchanged_row.strong_count(), 0);
 }
