@@ -99,24 +99,37 @@ pub(crate) fn count_members_by_group(
         .collect()
 }
 
-/// Returns the counts of one group and its overlap with others. Visits only matching agents.
-pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, OverlapCounts) {
+/// The counts of the agents that match the selector of one group.
+#[derive(Debug, Default)]
+pub(super) struct GroupCounts {
+    /// The agents that belong to the group.
+    pub(super) members: MemberCounts,
+    /// The agents that belong to other groups.
+    pub(super) taken_by: OverlapCounts,
+}
+
+impl GroupCounts {
+    /// Counts an agent that matches the selector of `group`.
+    fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
+        let desired = fleet.desired(record);
+        let found = desired.group.as_ref();
+        if found.is_some_and(|found| found.name == group.name) {
+            self.members.add(fleet, group, &desired, record);
+        }
+        self.taken_by.add(&group.name, &desired);
+    }
+}
+
+/// Returns the counts of one group. Visits only matching agents.
+pub(super) async fn of_group(view: &View, group: &Group) -> GroupCounts {
     let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
-    let (mut counts, mut taken_by) = (MemberCounts::default(), OverlapCounts::default());
+    let mut counts = GroupCounts::default();
     while let Some(agents) = scan.next().await {
         for record in agents {
-            let desired = view.fleet.desired(record);
-            if desired
-                .group
-                .as_ref()
-                .is_some_and(|found| found.name == group.name)
-            {
-                counts.add(&view.fleet, group, &desired, record);
-            }
-            taken_by.add(&group.name, &desired);
+            counts.add(&view.fleet, group, record);
         }
     }
-    (counts, taken_by)
+    counts
 }
 
 impl MemberCounts {
@@ -218,11 +231,20 @@ pub(crate) struct AffectedAgents {
 }
 
 /// Compares two states of the fleet and returns the agents that would eventually change.
-pub(crate) async fn affected_agents(before: &Fleet, after: &Fleet) -> AffectedAgents {
-    let mut affected = AffectedAgents::default();
-    let mut scan = AgentScan::of_change(before, after, None);
+///
+/// Also returns the counts of `group` in the later state, because most of the cost is in visiting the same agents.
+pub(super) async fn of_change(
+    before: &Fleet,
+    after: &Fleet,
+    group: Option<&Group>,
+) -> (AffectedAgents, GroupCounts) {
+    let (mut affected, mut counts) = (AffectedAgents::default(), GroupCounts::default());
+    let mut scan = AgentScan::of_change(before, after, group.map(|group| &group.name));
     while let Some(agents) = scan.next().await {
         for record in agents {
+            if let Some(group) = group.filter(|group| group.selector.matches(record)) {
+                counts.add(after, group, record);
+            }
             if !changes(before, after, record) {
                 continue;
             }
@@ -236,7 +258,7 @@ pub(crate) async fn affected_agents(before: &Fleet, after: &Fleet) -> AffectedAg
             }
         }
     }
-    affected
+    (affected, counts)
 }
 
 /// Returns whether an agent's target changes to a version that it does not run yet.

@@ -5,7 +5,7 @@ use ampora_raft::proposal::{Entry, Origin, Proposal};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::counts::{self, AffectedAgents};
+use super::counts::{self, AffectedAgents, GroupCounts};
 use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::extract::WriteRequest;
@@ -62,6 +62,8 @@ pub(crate) struct DryRun {
     pub(crate) outcome: Outcome,
     /// The affected agents.
     pub(crate) change: AffectedAgents,
+    /// The counts of the group in `outcome`; empty if the outcome is not a group.
+    pub(super) counts: GroupCounts,
 }
 
 /// Performs a dry run if `dry_run` or `max_affected` is set.
@@ -110,11 +112,17 @@ pub(super) async fn run(
     proposal: &Proposal,
 ) -> Result<DryRun, Problem> {
     let (after, outcome) = apply_to_copy(api, view, origin, proposal)?;
-    let change = counts::affected_agents(&view.fleet, &after.fleet).await;
+    let group = if let Outcome::Group { group, .. } = &outcome {
+        Some(&**group)
+    } else {
+        None
+    };
+    let (change, counts) = counts::of_change(&view.fleet, &after.fleet, group).await;
     Ok(DryRun {
         view: after,
         outcome,
         change,
+        counts,
     })
 }
 

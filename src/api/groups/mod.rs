@@ -33,6 +33,7 @@ pub(crate) use self::rollback::{lift, revert};
 pub(crate) use self::scan::AgentScan;
 pub(crate) use self::spec::operations;
 
+use self::counts::GroupCounts;
 use self::dry_run::{ChangeQuery, DryRun};
 use self::render::GroupChange;
 use self::response::{DeleteDryRun, GroupAgents, GroupList};
@@ -128,8 +129,8 @@ pub(crate) async fn show(
 /// Builds the response for one group, with its counts and `ETag`, redacted for `role`.
 async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
     let view = api.backend.view();
-    let (member_counts, taken_by) = counts::of_group(&view, group).await;
-    let mut body = GroupBody::of(&view.fleet, group, &member_counts).redacted_for(role);
+    let GroupCounts { members, taken_by } = counts::of_group(&view, group).await;
+    let mut body = GroupBody::of(&view.fleet, group, &members).redacted_for(role);
     body.taken_by = Some(GroupAgents::of(taken_by));
     body.warnings = Some(warnings::of(api, &view.fleet, group).await);
     body.applied_index = Some(view.applied_index);
@@ -311,9 +312,8 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     let Outcome::Group { group, .. } = dry_run.outcome else {
         return Err(outcome_error(dry_run.outcome));
     };
-    let (member_counts, taken_by) = counts::of_group(&dry_run.view, &group).await;
-    let mut body = GroupBody::of(&dry_run.view.fleet, &group, &member_counts);
-    body.taken_by = Some(GroupAgents::of(taken_by));
+    let mut body = GroupBody::of(&dry_run.view.fleet, &group, &dry_run.counts.members);
+    body.taken_by = Some(GroupAgents::of(dry_run.counts.taken_by));
     body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
     body.dry_run = Some(true);
     body.would_change = Some(WouldChange::of(dry_run.change));
