@@ -194,9 +194,11 @@ pub struct AgentSocket {
 
 impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
-    fn handle_payload(&self, payload: Bytes) -> (Reply, bool) {
+    ///
+    /// Returns `None` instead if the message adds an agent and has to wait, which happens only on the first try.
+    fn handle_payload(&self, payload: &Bytes, is_first_try: bool) -> Option<(Reply, bool)> {
         let mut agent = None;
-        let incoming = frame::decode_websocket(payload).and_then(|incoming| {
+        let incoming = frame::decode_websocket(payload.clone()).and_then(|incoming| {
             agent = self.agents.get(&incoming.uid).cloned();
             if agent.is_some() || self.agents.len() < AGENTS_PER_SOCKET_MAX {
                 Ok(incoming)
@@ -205,10 +207,11 @@ impl AgentSocket {
             }
         });
         let malformed = incoming.is_err();
-        (
-            exchange::handle(&self.server, &self.source, agent, incoming),
-            malformed,
-        )
+        if is_first_try && agent.is_none() && !malformed && self.may_wait() {
+            return None;
+        }
+        let reply = exchange::handle(&self.server, &self.source, agent, incoming);
+        Some((reply, malformed))
     }
 
     async fn next_push_for(&mut self, uid: InstanceUid) -> Option<Push> {
@@ -243,7 +246,16 @@ impl AgentSocket {
 impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
-        let (reply, malformed) = self.handle_payload(payload);
+        let mut is_first_try = true;
+        let (reply, malformed) = loop {
+            if let Some(handled) = self.handle_payload(&payload, is_first_try) {
+                break handled;
+            }
+            // The message is decoded again afterwards, because it is several times smaller while it is encoded.
+            Box::pin(self.server.batches.wait_for_room()).await;
+            is_first_try = false;
+        };
+        drop(payload);
         let (reply, attachment) = reply.resolve().await;
         match attachment {
             Attachment::Attached(agent) => drop(self.agents.insert(agent.uid, agent)),
@@ -256,6 +268,15 @@ impl AgentConnection for AgentSocket {
             bytes: reply.bytes,
             malformed,
         }
+    }
+
+    /// Returns whether this socket already carries an agent, and the log is behind with claims.
+    ///
+    /// The first agent of a socket never waits, because some clients give up after a second. Neither does any agent
+    /// while the node has no lease, because the log may then be unavailable for a long time.
+    fn may_wait(&self) -> bool {
+        let server = &self.server;
+        server.batches.is_congested() && !self.agents.is_empty() && server.may_act()
     }
 
     fn has_push(&self) -> bool {

@@ -126,6 +126,9 @@ pub trait AgentConnection: Send + Sync + 'static {
     /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).
     fn message(&mut self, payload: Bytes) -> impl Future<Output = MessageReply> + Send;
 
+    /// Whether the next message may wait for seconds before it is answered. Earlier replies must then be flushed first.
+    fn may_wait(&self) -> bool;
+
     /// Whether a push may be pending.
     fn has_push(&self) -> bool;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ampora_raft::time::Clock;
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::{FutureExt, SinkExt, StreamExt};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -153,6 +153,10 @@ where
                 Ok(_) => {}
                 Err(reason) => break reason,
             }
+            // Incoming messages would otherwise delay the drain for seconds each.
+            if self.agents.may_wait() && unconstrained(&mut draining).now_or_never().is_some() {
+                break self.close_for_drain().await;
+            }
             // Incoming messages are polled first, as they are the hot path. The other branches cannot starve: pushes
             // were handled above, and the runtime makes a busy socket yield.
             let result = tokio::select! {
@@ -161,10 +165,7 @@ where
                 () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
                 // Timers must fire even if a busy client exhausts the task's cooperative budget.
                 _ = unconstrained(self.ping.tick()) => self.tick().await,
-                () = unconstrained(&mut draining) => {
-                    self.close(CloseCode::Away, "this node is stopping").await;
-                    Err(CloseReason::Draining)
-                }
+                () = unconstrained(&mut draining) => Err(self.close_for_drain().await),
             };
             if let Err(reason) = result {
                 break reason;
@@ -181,7 +182,7 @@ where
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
 
-    /// Writes a pending push, and flushes unless an incoming message is waiting. Returns whether it flushed.
+    /// Writes a pending push, and flushes unless the next reply will follow at once. Returns whether it flushed.
     async fn push_and_flush(&mut self) -> Result<bool, CloseReason> {
         // A wakeup may be spurious.
         if self.agents.has_push()
@@ -189,7 +190,8 @@ where
         {
             self.push(push).await?;
         }
-        let must_flush = self.needs_flush && !self.stream.get_ref().has_frame_ahead();
+        let is_reply_next = self.stream.get_ref().has_frame_ahead() && !self.agents.may_wait();
+        let must_flush = self.needs_flush && !is_reply_next;
         if must_flush {
             with_timeout(self.write_timeout, self.stream.flush()).await?;
             self.needs_flush = false;
@@ -303,6 +305,11 @@ where
         }
         self.needs_flush = true;
         Ok(())
+    }
+
+    async fn close_for_drain(&mut self) -> CloseReason {
+        self.close(CloseCode::Away, "this node is stopping").await;
+        CloseReason::Draining
     }
 
     /// Sends a Close frame and waits briefly for the client's.
@@ -422,3 +429,6 @@ fn slow_reader() -> CloseReason {
     metrics::counter!(names::SLOW_READERS).increment(1);
     CloseReason::SlowReader
 }
+
+#[cfg(test)]
+mod tests;

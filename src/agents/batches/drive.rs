@@ -47,6 +47,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             server.clock.boot_ms()
         };
         let batch = batches.next_batch(now_ms, !server.consensus.is_store_behind());
+        batches.wake_gateways(batch.ops.len());
         if batch.ops.is_empty() {
             if stopping {
                 return;

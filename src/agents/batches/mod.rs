@@ -4,11 +4,13 @@
 //! Only one numbered batch is in flight at a time, so a retry can never overwrite a newer report.
 //! The queue holds at most one update and a few session changes per agent.
 
+mod backpressure;
 mod drive;
 mod op;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
@@ -55,6 +57,9 @@ pub struct Proposer {
 pub struct Batcher {
     queue: Mutex<OpQueue>,
     wake: Notify,
+    /// Wakes the gateways that wait for the queue to shrink.
+    has_room: Notify,
+    is_congested: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -148,6 +153,7 @@ impl Batcher {
             op,
             answer: Some(answer),
         });
+        self.update_congestion(&queue);
         drop(queue);
         self.wake.notify_one();
         outcome

@@ -1,0 +1,135 @@
+//! Slows down gateways that introduce agents faster than the log commits their claims.
+//!
+//! A *gateway* is a socket that carries many agents. A pending claim holds the agent's first report in memory, and
+//! history cannot record that report until the claim is granted. While a gateway waits, its messages stay in the network.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{Batcher, OpQueue};
+
+/// The number of queued session operations at which gateways wait. A few full batches keep the log busy.
+const BACKLOG_MAX: usize = 1024;
+
+/// The longest wait for one message. The other agents of the gateway get no replies in the meantime.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+impl Batcher {
+    /// Returns whether gateways should wait before they introduce another agent.
+    pub fn is_congested(&self) -> bool {
+        self.is_congested.load(Ordering::SeqCst)
+    }
+
+    /// Updates [`Self::is_congested`], which sockets read without a lock. Returns the length of the queue.
+    pub(super) fn update_congestion(&self, queue: &OpQueue) -> usize {
+        let backlog = queue.session_ops.len();
+        self.is_congested
+            .store(backlog >= BACKLOG_MAX, Ordering::SeqCst);
+        backlog
+    }
+
+    /// Waits until it is the caller's turn, or for at most five seconds.
+    pub async fn wait_for_room(&self) {
+        let mut has_room = std::pin::pin!(self.has_room.notified());
+        // Register first, so that the last batch cannot be taken unnoticed between the check and the wait.
+        has_room.as_mut().enable();
+        if self.is_congested() {
+            drop(tokio::time::timeout(WAIT_MAX, has_room).await);
+        }
+    }
+
+    /// Wakes one waiting gateway for each free place in the queue, after `taken` operations were taken from it. Wakes
+    /// all of them if there is nothing to propose, because no later batch would.
+    pub(super) fn wake_gateways(&self, taken: usize) {
+        let backlog = self.update_congestion(&self.queue.lock());
+        if taken + backlog == 0 {
+            return self.has_room.notify_waiters();
+        }
+        for _ in backlog..BACKLOG_MAX {
+            self.has_room.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_proto::wire;
+    use ampora_raft::ids::InstanceUid;
+    use ampora_raft::records::Transport;
+    use bytes::Bytes;
+    use futures_util::FutureExt;
+    use prost::Message;
+    use tokio::task::coop::unconstrained;
+
+    use super::*;
+    use crate::agents::connection::AgentEndpoint;
+    use crate::agents::testing::{TestNodes, run};
+    use crate::opamp::{AgentConnection, AgentHandler, ClientInfo};
+
+    fn congest(batches: &Batcher) {
+        for number in 0..BACKLOG_MAX {
+            let uid = InstanceUid::from_u128(number as u128);
+            drop(batches.claim(uid, None, (Transport::WebSocket, None)));
+        }
+    }
+
+    fn uid(number: u8) -> InstanceUid {
+        InstanceUid::from_bytes([number; 16])
+    }
+
+    fn heartbeat(agent: u8) -> Bytes {
+        let message = wire::AgentToServer {
+            instance_uid: uid(agent).as_bytes().to_vec().into(),
+            capabilities: 1,
+            ..Default::default()
+        };
+        [vec![0], message.encode_to_vec()].concat().into()
+    }
+
+    #[test]
+    fn only_further_agents_of_a_socket_wait_for_a_congested_log() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            server.batches.set_paused(true);
+            congest(&server.batches);
+            let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
+                client: [127, 0, 0, 1].into(),
+                connection: 1,
+                token: None,
+            });
+            assert!(!socket.may_wait());
+            for _ in 0..2 {
+                let reply = tokio::time::timeout(WAIT_MAX, socket.message(heartbeat(1)));
+                reply.await.expect("the first agent should not wait");
+            }
+            assert!(socket.may_wait());
+            let mut reply = Box::pin(socket.message(heartbeat(2)));
+            assert!((&mut reply).now_or_never().is_none());
+            assert!(server.registry.get(uid(2)).is_none());
+            server.batches.set_paused(false);
+            let reply = tokio::time::timeout(WAIT_MAX - Duration::from_secs(1), reply);
+            let reply = reply.await.expect("a batch should wake the gateway");
+            assert!(!reply.malformed);
+        });
+    }
+
+    #[tokio::test]
+    async fn a_batch_wakes_one_gateway_for_each_operation_and_an_idle_log_wakes_all() {
+        let batches = Batcher::default();
+        congest(&batches);
+        let mut waiting = Vec::from_iter((0..3_000).map(|_| Box::pin(batches.wait_for_room())));
+        let mut count_waiting = || {
+            // Without `unconstrained`, the runtime would make most of them yield.
+            waiting.retain_mut(|gateway| unconstrained(gateway).now_or_never().is_none());
+            waiting.len()
+        };
+        assert_eq!(count_waiting(), 3_000);
+        let taken = batches.next_batch(0, false).ops.len();
+        batches.wake_gateways(taken);
+        assert_eq!(count_waiting(), 3_000 - taken);
+        while !batches.next_batch(0, false).ops.is_empty() {}
+        batches.wake_gateways(0);
+        assert_eq!(count_waiting(), 0);
+    }
+}

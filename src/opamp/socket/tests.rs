@@ -1,0 +1,95 @@
+//! Tests of a socket whose handler makes messages wait.
+
+use std::future::{pending, ready};
+use std::task::Context;
+
+use tokio::io::DuplexStream;
+
+use super::*;
+use crate::opamp::MessageReply;
+use crate::opamp::budget::MemoryBudget;
+
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// A handler that echoes the first message and never answers another one.
+#[derive(Default)]
+struct StallingHandler {
+    has_answered: bool,
+}
+
+impl AgentConnection for StallingHandler {
+    async fn message(&mut self, bytes: Bytes) -> MessageReply {
+        if std::mem::replace(&mut self.has_answered, true) {
+            pending::<()>().await;
+        }
+        MessageReply {
+            bytes,
+            malformed: false,
+        }
+    }
+
+    fn may_wait(&self) -> bool {
+        self.has_answered
+    }
+
+    fn has_push(&self) -> bool {
+        false
+    }
+
+    fn poll_push(&self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+
+    async fn next_push(&mut self) -> Option<Push> {
+        None
+    }
+
+    fn written(&mut self) {}
+
+    fn pong(&mut self) {}
+
+    async fn closed(self, _: CloseReason) {}
+}
+
+/// Sends two messages in one write, and returns the first `count` messages that the client receives.
+async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Message> {
+    let (client, server) = tokio::io::duplex(1024);
+    let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+    client.feed(Message::binary("first")).await.unwrap();
+    client.send(Message::binary("second")).await.unwrap();
+    let reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(1024));
+    let mut socket: Socket<_, DuplexStream> = Socket {
+        stream: wrap_in_websocket(reader, 1024).await,
+        agents: StallingHandler::default(),
+        message_bytes_max: 1024,
+        write_timeout: LIMIT,
+        limiter: MalformedLimiter::default(),
+        ping: tokio::time::interval(LIMIT),
+        quiet_intervals: 0,
+        unfinished_intervals: 0,
+        buffers_grown: false,
+        needs_flush: false,
+        close_reason: CloseReason::Lost,
+    };
+    socket.ping.reset();
+    let serving = async {
+        socket.serve(pin!(draining)).await;
+        pending().await
+    };
+    let receiving = client.take(count).map(Result::unwrap).collect();
+    tokio::select! {
+        messages = tokio::time::timeout(LIMIT, receiving) => messages.expect("the messages should arrive"),
+        never = serving => never,
+    }
+}
+
+#[tokio::test]
+async fn a_reply_is_flushed_before_the_next_message_waits() {
+    assert_eq!(exchange(pending(), 1).await, [Message::binary("first")]);
+}
+
+#[tokio::test]
+async fn a_drain_closes_the_socket_before_the_next_message_waits() {
+    let messages = exchange(ready(()), 2).await;
+    assert!(messages[1].is_close(), "{messages:?}");
+}
